@@ -152,8 +152,8 @@ soak: trivet ## fill small members to their memory and disk limits while killing
 
 .PHONY: pool-check
 pool-check: build ## check that a pool applies each request once while its instances are redeployed, killed or paused; needs HAProxy and Node
-	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
-	tools/scripts/demo-pool -story bank $(ARGS)
+	$(GO) build -o $(BIN)/poolcheck ./jepsen-lite/poolcheck
+	$(BIN)/poolcheck $(ARGS)
 
 .PHONY: jepsen
 jepsen: trivet ## inject faults into a real cluster for a minute, and check that the results that clients saw are consistent (SEED=1)

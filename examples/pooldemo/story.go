@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 const (
@@ -30,11 +31,11 @@ type story struct {
 	port, most, callers int
 
 	endpoints string
-	processes processes
+	processes procgroup.Group
 	started   int // instances, ever
-	instances []*instance
+	instances []*procgroup.Instance
 	// nodes are the cluster, balancer is HAProxy, and follower what has it follow the pool.
-	nodes, balancer, follower *process
+	nodes, balancer, follower *procgroup.Process
 	follow                    []string // the follower's command line
 	client                    *client.Client
 	history                   *history
@@ -92,7 +93,7 @@ func (s *story) run(ctx context.Context) error {
 
 // begin starts the nodes, HAProxy, and what has it follow the pool.
 func (s *story) begin(ctx context.Context) error {
-	program, err := haproxy()
+	program, err := procgroup.HAProxy()
 	if err != nil {
 		return err
 	}
@@ -102,12 +103,12 @@ func (s *story) begin(ctx context.Context) error {
 		urls = append(urls, fmt.Sprintf("http://127.0.0.1:%d", s.port+1+i))
 	}
 	s.endpoints = strings.Join(urls, ",")
-	s.nodes, err = s.processes.start("nodes", trivet, "dev", "--restart", "--dir", filepath.Join(s.processes.dir, "nodes"),
+	s.nodes, err = s.processes.Start("nodes", trivet, "dev", "--restart", "--dir", filepath.Join(s.processes.Dir, "nodes"),
 		"--api-port", strconv.Itoa(s.port+1), "--peer-port", strconv.Itoa(s.port+11))
 	if err != nil {
 		return err
 	}
-	if _, err := s.nodes.said(ctx, "^Ctrl-C stops"); err != nil {
+	if _, err := s.nodes.Said(ctx, "^Ctrl-C stops"); err != nil {
 		return err
 	}
 	if s.client, err = client.Open(ctx, client.Config{Endpoints: urls}); err != nil {
@@ -116,31 +117,31 @@ func (s *story) begin(ctx context.Context) error {
 	if _, err := s.client.Pool(poolName).Create(ctx, client.PoolSettings{Partitions: partitions, TTL: ttl}); err != nil {
 		return err
 	}
-	dir := s.processes.dir
+	dir := s.processes.Dir
 	s.follow = []string{"pool", "haproxy", "--pool", poolName, "--endpoints", s.endpoints, "--timeout", "30s",
 		"--socket", filepath.Join(dir, "admin.sock"), "--state-file", filepath.Join(dir, "state"), "--map-dir", dir}
-	config, err := s.processes.start("haproxy.cfg", trivet, append(slices.Clone(s.follow), "--print-config",
+	config, err := s.processes.Start("haproxy.cfg", trivet, append(slices.Clone(s.follow), "--print-config",
 		"--bind", fmt.Sprintf("127.0.0.1:%d", s.port), "--key", "path,field(3,/)", "--retry-broken", "--health-timeout", "500ms")...)
 	if err != nil {
 		return err
 	}
-	if <-config.ended; !config.cmd.ProcessState.Success() {
-		return fmt.Errorf("trivet has printed no configuration for HAProxy: see %s", config.log)
+	if <-config.Ended; !config.Cmd.ProcessState.Success() {
+		return fmt.Errorf("trivet has printed no configuration for HAProxy: see %s", config.Log)
 	}
-	if s.follower, err = s.processes.start("pool-haproxy", trivet, s.follow...); err != nil {
+	if s.follower, err = s.processes.Start("pool-haproxy", trivet, s.follow...); err != nil {
 		return err
 	}
-	err = s.follower.until(ctx, func() bool { // without its map HAProxy does not start
+	err = s.follower.Until(ctx, func() bool { // without its map HAProxy does not start
 		_, err := os.Stat(filepath.Join(dir, poolName+".map"))
 		return err == nil
 	})
 	if err != nil {
 		return err
 	}
-	if s.balancer, err = s.processes.start("haproxy", program, "-db", "-f", config.log); err != nil {
+	if s.balancer, err = s.processes.Start("haproxy", program, "-db", "-f", config.Log); err != nil {
 		return err
 	}
-	version, err := s.follower.said(ctx, `connected to HAProxy.* version=(\S+)`)
+	version, err := s.follower.Said(ctx, `connected to HAProxy.* version=(\S+)`)
 	if err == nil {
 		fmt.Printf("three nodes of Trivet, HAProxy %s, the pool %q with %d partitions and a ttl of %v\n", version[1], poolName, partitions, ttl)
 		fmt.Print("half of the requests go through HAProxy, and half through service A, which calls the pool directly\n\n")
@@ -155,7 +156,7 @@ func (s *story) tell(ctx context.Context) error {
 		title string
 		do    func() error
 	}{
-		{fmt.Sprintf("%d instances", few), func() error { return pause(ctx, 2*time.Second) }},
+		{fmt.Sprintf("%d instances", few), func() error { return procgroup.Pause(ctx, 2*time.Second) }},
 		{fmt.Sprintf("%d → %d", few, s.most), func() error { return s.grow(ctx, s.most) }},
 		{fmt.Sprintf("%d × SIGTERM", gone), func() error { return s.shrink(ctx, gone, syscall.SIGTERM) }},
 		{fmt.Sprintf("%d × kill -9", gone), func() error { return s.shrink(ctx, gone, syscall.SIGKILL) }},
@@ -170,21 +171,12 @@ func (s *story) tell(ctx context.Context) error {
 		if err := part.do(); err != nil {
 			return fmt.Errorf("%s: %w", part.title, err)
 		}
-		if err := pause(ctx, time.Second/2); err != nil {
+		if err := procgroup.Pause(ctx, time.Second/2); err != nil {
 			return err
 		}
 		fmt.Printf("%-49s %s\n", part.title, s.load.since(began))
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // grow starts instances until there are so many.
@@ -195,7 +187,7 @@ func (s *story) grow(ctx context.Context, to int) error {
 			return err
 		}
 		s.instances = append(s.instances, in)
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := procgroup.Pause(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -208,18 +200,18 @@ func (s *story) shrink(ctx context.Context, by int, signal syscall.Signal) error
 	s.instances = s.instances[by:]
 	for _, in := range ending {
 		if signal == syscall.SIGKILL {
-			s.history.lost(in.address, killed)
+			s.history.lost(in.Address, killed)
 		}
-		if err := syscall.Kill(in.service, signal); err != nil {
+		if err := syscall.Kill(in.Service, signal); err != nil {
 			return err
 		}
-		if err := pause(ctx, 200*time.Millisecond); err != nil {
+		if err := procgroup.Pause(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
 	}
 	for _, in := range ending {
 		select {
-		case <-in.ended:
+		case <-in.Ended:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -230,8 +222,8 @@ func (s *story) shrink(ctx context.Context, by int, signal syscall.Signal) error
 // hang stops an instance for a while: longer than its ttl, so that others get what it had.
 func (s *story) hang(ctx context.Context, d time.Duration) error {
 	in := s.instances[0]
-	s.history.lost(in.address, hung)
-	if err := in.suspended(func() error { return pause(ctx, d) }); err != nil {
+	s.history.lost(in.Address, hung)
+	if err := in.Suspended(func() error { return procgroup.Pause(ctx, d) }); err != nil {
 		return err
 	}
 	return s.history.await(ctx, len(s.instances))
@@ -240,12 +232,12 @@ func (s *story) hang(ctx context.Context, d time.Duration) error {
 // pauseOwner stops an instance for long enough to fail HAProxy's health checks. It must keep its partitions.
 func (s *story) pauseOwner(ctx context.Context, d time.Duration) error {
 	in := s.instances[0]
-	key := "pools/" + poolName + "/instances/" + in.address
+	key := "pools/" + poolName + "/instances/" + in.Address
 	before, err := s.client.Get(ctx, key)
 	if err != nil {
 		return err
 	}
-	if err := in.suspended(func() error { return pause(ctx, d) }); err != nil {
+	if err := in.Suspended(func() error { return procgroup.Pause(ctx, d) }); err != nil {
 		return err
 	}
 	after, err := s.client.Get(ctx, key)
@@ -259,29 +251,29 @@ func (s *story) pauseOwner(ctx context.Context, d time.Duration) error {
 // paused so that they last.
 func (s *story) reloadDuringDrain(ctx context.Context) error {
 	in, pool := s.instances[0], s.client.Pool(poolName)
-	err := in.suspended(func() error {
-		if err := pause(ctx, 200*time.Millisecond); err != nil {
+	err := in.Suspended(func() error {
+		if err := procgroup.Pause(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
-		if _, err := pool.Drain(ctx, in.address, 0); err != nil {
+		if _, err := pool.Drain(ctx, in.Address, 0); err != nil {
 			return err
 		}
 		if err := s.replaceBalancer(); err != nil {
 			return err
 		}
-		return pause(ctx, 500*time.Millisecond)
+		return procgroup.Pause(ctx, 500*time.Millisecond)
 	})
 	if err != nil {
 		return err
 	}
-	status, err := pool.Drain(ctx, in.address, 30*time.Second)
+	status, err := pool.Drain(ctx, in.Address, 30*time.Second)
 	if err == nil && !status.Done() {
 		err = fmt.Errorf("the drain did not finish: %+v", status)
 	}
 	if err != nil {
 		return err
 	}
-	if err := pool.Undrain(ctx, in.address); err != nil {
+	if err := pool.Undrain(ctx, in.Address); err != nil {
 		return err
 	}
 	return s.history.await(ctx, len(s.instances))
@@ -289,9 +281,9 @@ func (s *story) reloadDuringDrain(ctx context.Context) error {
 
 // replaceBalancer reloads HAProxy.
 func (s *story) replaceBalancer() (err error) {
-	old := s.balancer.cmd
-	args := append(slices.Clone(old.Args[1:4]), "-x", filepath.Join(s.processes.dir, "admin.sock"), "-sf", strconv.Itoa(old.Process.Pid))
-	s.balancer, err = s.processes.start("haproxy", old.Path, args...)
+	old := s.balancer.Cmd
+	args := append(slices.Clone(old.Args[1:4]), "-x", filepath.Join(s.processes.Dir, "admin.sock"), "-sf", strconv.Itoa(old.Process.Pid))
+	s.balancer, err = s.processes.Start("haproxy", old.Path, args...)
 	return err
 }
 
@@ -300,7 +292,7 @@ func (s *story) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	pid, err := s.nodes.said(ctx, "^"+cluster.Leader+` +http\S+ +pid (\d+)`)
+	pid, err := s.nodes.Said(ctx, "^"+cluster.Leader+` +http\S+ +pid (\d+)`)
 	if err != nil {
 		return err
 	}
@@ -313,7 +305,7 @@ func (s *story) killLeader(ctx context.Context) error {
 	}
 	leaving := s.instances[0]
 	s.instances = s.instances[1:]
-	if err := syscall.Kill(leaving.service, syscall.SIGTERM); err != nil {
+	if err := syscall.Kill(leaving.Service, syscall.SIGTERM); err != nil {
 		return err
 	}
 	return s.grow(ctx, len(s.instances)+1)
@@ -321,7 +313,7 @@ func (s *story) killLeader(ctx context.Context) error {
 
 // reload has another HAProxy take over, while the follower is not there.
 func (s *story) reload(ctx context.Context) error {
-	s.follower.signal(syscall.SIGKILL)
+	s.follower.Signal(syscall.SIGKILL)
 	in, err := s.instance(ctx)
 	if err != nil {
 		return err
@@ -330,7 +322,7 @@ func (s *story) reload(ctx context.Context) error {
 	if err := s.replaceBalancer(); err != nil {
 		return err
 	}
-	if s.follower, err = s.processes.start("pool-haproxy", filepath.Join(s.bin, "trivet"), s.follow...); err != nil {
+	if s.follower, err = s.processes.Start("pool-haproxy", filepath.Join(s.bin, "trivet"), s.follow...); err != nil {
 		return err
 	}
 	return s.history.await(ctx, len(s.instances))

@@ -55,10 +55,11 @@ var layers = map[string]layer{
 	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis", "ports"}},
 
 	// These see the cluster as a service does. Fault injection also decodes the handshake between members.
-	"examples": {dirs: []string{"examples"}, uses: []string{"client"}},
-	"faults":   {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client", "ports"}},
-	"tools":    {dirs: []string{"tools"}, uses: []string{"client", "faults", "ports"}},
-	"ports":    {dirs: []string{"internal/testports"}},
+	"examples":  {dirs: []string{"examples"}, uses: []string{"client", "processes"}},
+	"faults":    {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client", "ports", "processes"}},
+	"tools":     {dirs: []string{"tools"}, uses: []string{"client", "faults", "ports"}},
+	"ports":     {dirs: []string{"internal/testports"}},
+	"processes": {dirs: []string{"internal/procgroup"}},
 }
 
 // layerOf returns a package's layer and the directory that puts it there; "" if it has none.

@@ -1,5 +1,5 @@
 // make pool-check loads this before examples/accounts.mjs, to stop a request before or after its commit, or to let it
-// block the process. The header and the output are those of examples/pooldemo/bankservices.go.
+// block the process. The header and the output are those of jepsen-lite/poolcheck/bankservices.go.
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { subscribe } from 'node:diagnostics_channel';
 import { Trivet } from 'trivet-client';

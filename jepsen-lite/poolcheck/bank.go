@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 // bankStory checks the contract of docs/pools.md with default settings: a request with an idempotency key takes
@@ -20,7 +21,7 @@ type bankStory struct {
 	pools []*bankPool
 }
 
-func runBank(ctx context.Context, ps *processes, bin, script string, port int) error {
+func runBank(ctx context.Context, ps *procgroup.Group, bin, script string, port int) error {
 	trivet, err := filepath.Abs(filepath.Join(bin, "trivet"))
 	if err != nil {
 		return err

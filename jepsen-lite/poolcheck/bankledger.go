@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 // entry is a way to reach a service: through HAProxy or through a PoolTransport.
@@ -88,7 +89,7 @@ const maxCallerRetries = 3
 // call sends a deposit as the guide tells callers to: without a verdict, they retry with the same key.
 func (l *ledger) call(ctx context.Context, d *deposit, via entry) {
 	began, retries := time.Now(), 0
-	for d.send(ctx, via, ""); !d.decided() && retries < maxCallerRetries && pause(ctx, time.Second) == nil; retries++ {
+	for d.send(ctx, via, ""); !d.decided() && retries < maxCallerRetries && procgroup.Pause(ctx, time.Second) == nil; retries++ {
 		d.send(ctx, via, "")
 	}
 	l.record(d, time.Since(began), retries)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 const (
@@ -34,7 +35,7 @@ type bankPool struct {
 	memberToken, token string
 	// nextPort is the port of the next instance.
 	nextPort  int
-	instances []*instance
+	instances []*procgroup.Instance
 	// balanced and direct are the entries through HAProxy and through a PoolTransport.
 	balanced, direct entry
 	ledger           ledger
@@ -49,7 +50,7 @@ func (p *bankPool) during(ctx context.Context, f func() error) error {
 	loading, stop := context.WithCancel(ctx)
 	defer stop()
 	callers.Go(func() {
-		for n := 0; pause(loading, depositInterval) == nil; n++ {
+		for n := 0; procgroup.Pause(loading, depositInterval) == nil; n++ {
 			for _, via := range []entry{p.balanced, p.direct} {
 				callers.Go(func() {
 					d := newDeposit(accountName(rand.N(bankAccounts)))
@@ -62,7 +63,7 @@ func (p *bankPool) during(ctx context.Context, f func() error) error {
 			}
 		}
 	})
-	if err := pause(ctx, time.Second/2); err != nil {
+	if err := procgroup.Pause(ctx, time.Second/2); err != nil {
 		return err
 	}
 	return f()
@@ -92,7 +93,7 @@ func (p *bankPool) readBalances(ctx context.Context, step string) error {
 // scale starts instances, or stops the oldest with SIGTERM, and waits until the pool is balanced.
 func (p *bankPool) scale(ctx context.Context, to int) error {
 	for ; len(p.instances) > to; p.instances = p.instances[1:] {
-		p.instances[0].signal(syscall.SIGTERM)
+		p.instances[0].Signal(syscall.SIGTERM)
 	}
 	for len(p.instances) < to {
 		in, err := p.start(ctx)
@@ -113,7 +114,7 @@ func (p *bankPool) await(ctx context.Context, what string, ok func(client.PoolSt
 		if err == nil && ok(status) {
 			return nil
 		}
-		if pause(ctx, 100*time.Millisecond) != nil {
+		if procgroup.Pause(ctx, 100*time.Millisecond) != nil {
 			return errors.Join(fmt.Errorf("the pool was not %s in time: %+v", what, status.Instances), err)
 		}
 	}
@@ -121,14 +122,14 @@ func (p *bankPool) await(ctx context.Context, what string, ok func(client.PoolSt
 
 func (p *bankPool) isBalanced(status client.PoolStatus) bool {
 	pending := func(in client.PoolInstance) bool {
-		return in.Owned < bankPartitions/len(p.instances) || !slices.ContainsFunc(p.instances, func(own *instance) bool { return own.address == in.Address })
+		return in.Owned < bankPartitions/len(p.instances) || !slices.ContainsFunc(p.instances, func(own *procgroup.Instance) bool { return own.Address == in.Address })
 	}
 	return len(status.Instances) == len(p.instances) && status.Releasing == 0 && status.BalanceIn == 0 && !slices.ContainsFunc(status.Instances, pending)
 }
 
 // start starts an instance under trivet pool run.
-func (p *bankPool) start(ctx context.Context) (*instance, error) {
-	in := &instance{address: loopback(p.nextPort)}
+func (p *bankPool) start(ctx context.Context) (*procgroup.Instance, error) {
+	in := &procgroup.Instance{Address: loopback(p.nextPort)}
 	name := p.name + "-" + strconv.Itoa(p.nextPort)
 	p.nextPort++
 	env, mode := []string{"TRIVET_TOKEN=" + p.token}, []string{"--health=/healthz"}
@@ -138,8 +139,8 @@ func (p *bankPool) start(ctx context.Context) (*instance, error) {
 	if p.name == cachingService {
 		mode = append(mode, "--kill-hung")
 	}
-	poolRun := []string{p.site.trivet, "pool", "run", p.name, "--token-file", p.tokenFile(), "--address", in.address}
-	return in, in.start(ctx, p.site.processes, name, slices.Concat([]string{"env"}, env, poolRun, mode), p.command(in.address)...)
+	poolRun := []string{p.site.trivet, "pool", "run", p.name, "--token-file", p.tokenFile(), "--address", in.Address}
+	return in, in.Start(ctx, p.site.processes, name, slices.Concat([]string{"env"}, env, poolRun, mode), p.command(in.Address)...)
 }
 
 // fault is what happens to an owner.
@@ -163,15 +164,15 @@ type heldDeposit struct {
 }
 
 // hold sends a deposit, and returns once the owner holds it before or after the commit.
-func (p *bankPool) hold(ctx, calling context.Context, owner *instance, account, point string, via entry) (*heldDeposit, error) {
+func (p *bankPool) hold(ctx, calling context.Context, owner *procgroup.Instance, account, point string, via entry) (*heldDeposit, error) {
 	h := &heldDeposit{deposit: newDeposit(account), done: make(chan struct{})}
 	go func() {
 		defer close(h.done)
-		h.send(calling, via, point+" "+owner.address)
+		h.send(calling, via, point+" "+owner.Address)
 	}()
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not hold deposit %s", owner.address, h.id))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not hold deposit %s", owner.Address, h.id))
 	defer cancel()
-	line, err := owner.said(ctx, "^holding "+h.id+": (.*)\n")
+	line, err := owner.Said(ctx, "^holding "+h.id+": (.*)\n")
 	if err != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -194,7 +195,7 @@ func neighbors(count int) (accounts []string) {
 func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
 	accounts := neighbors(3)
 	before, err := p.site.admin.Pool(p.name).Owner(ctx, accounts[0])
-	i := slices.IndexFunc(p.instances, func(in *instance) bool { return in.address == before.Address })
+	i := slices.IndexFunc(p.instances, func(in *procgroup.Instance) bool { return in.Address == before.Address })
 	if err != nil || i < 0 {
 		return fmt.Errorf("no running instance owns %s: %+v, %w", accounts[0], before, err)
 	}
@@ -237,12 +238,12 @@ func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
 		return nil
 	}
 	if f == servicePaused {
-		err = owner.suspended(await)
+		err = owner.Suspended(await)
 	} else {
 		if p.instances = slices.Delete(p.instances, i, i+1); f == machineLost {
-			owner.signal(syscall.SIGKILL)
+			owner.Signal(syscall.SIGKILL)
 		}
-		syscall.Kill(owner.service, syscall.SIGKILL) // fails if the service has already died with its parent
+		syscall.Kill(owner.Service, syscall.SIGKILL) // fails if the service has already died with its parent
 		err = await()
 	}
 	if err == nil && abandoned != nil {
@@ -255,10 +256,10 @@ func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
 }
 
 // retryFenced waits until a former owner's write has been fenced off. A retry with the same key must then apply it.
-func (p *bankPool) retryFenced(ctx context.Context, former *instance, d *deposit) error {
+func (p *bankPool) retryFenced(ctx context.Context, former *procgroup.Instance, d *deposit) error {
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	line, err := former.said(waiting, "^finished "+d.id+` (\S+)\n`)
+	line, err := former.Said(waiting, "^finished "+d.id+` (\S+)\n`)
 	if err != nil {
 		return fmt.Errorf("a former owner did not finish deposit %s: %w", d.id, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 // These steps move partitions without making any write fail, so a service cannot learn from a 412 that its cache is old.
@@ -35,7 +36,7 @@ func (p *bankPool) round(ctx context.Context) {
 func (p *bankPool) redeploy(ctx context.Context) error {
 	size := len(p.instances)
 	for range 2 {
-		p.instances[size-1].signal(syscall.SIGTERM)
+		p.instances[size-1].Signal(syscall.SIGTERM)
 		p.instances = p.instances[:size-1]
 		for _, to := range []int{size - 1, size} {
 			if err := p.scale(ctx, to); err != nil {
@@ -49,7 +50,7 @@ func (p *bankPool) redeploy(ctx context.Context) error {
 
 // drainAndReturn takes all partitions from an instance, and lets it have some back.
 func (p *bankPool) drainAndReturn(ctx context.Context) error {
-	address := p.instances[0].address
+	address := p.instances[0].Address
 	if _, err := p.site.command("pool", "drain", p.name, address); err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func (p *bankPool) expireToken(ctx context.Context) error {
 	size := len(p.instances)
 	if p.name == cartService { // it reads its token only at startup
 		for _, in := range p.instances {
-			in.signal(syscall.SIGKILL)
+			in.Signal(syscall.SIGKILL)
 		}
 		p.instances = nil
 	}
@@ -154,13 +155,13 @@ func (p *bankPool) block(ctx context.Context) error {
 	for {
 		blocked := 0
 		for i, in := range originals {
-			if in.hasSaid("^blocked$") {
+			if in.HasSaid("^blocked$") {
 				blocked++
 			}
-			if p.instances[i] != in || !isClosed(in.ended) {
+			if p.instances[i] != in || !isClosed(in.Ended) {
 				continue
 			}
-			if status := in.cmd.ProcessState.ExitCode(); status != 1 {
+			if status := in.Cmd.ProcessState.ExitCode(); status != 1 {
 				return fmt.Errorf("%s exited with status %d instead of 1", in.name, status)
 			}
 			var err error
@@ -181,7 +182,7 @@ func (p *bankPool) block(ctx context.Context) error {
 				blocked, size, time.Since(began).Round(100*time.Millisecond))
 			return err
 		}
-		if time.Since(began) > 2*time.Minute || pause(ctx, 100*time.Millisecond) != nil {
+		if time.Since(began) > 2*time.Minute || procgroup.Pause(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("only %d of %d blocked instances were ended", restarted, blocked)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"trivet/client"
+	"trivet/internal/procgroup"
 )
 
 // bankSite is a secured cluster, with an HAProxy in front of the bank's pools. Every program has only the permissions
@@ -18,8 +19,8 @@ import (
 type bankSite struct {
 	trivet    string // the program
 	port      int
-	processes *processes
-	members   map[string]*process
+	processes *procgroup.Group
+	members   map[string]*procgroup.Process
 	admin     *client.Client
 	// endpoints are the members' URLs, separated by commas.
 	endpoints string
@@ -27,14 +28,14 @@ type bankSite struct {
 
 var memberIDs = []string{"n1", "n2", "n3"}
 
-func (s *bankSite) path(name string) string { return filepath.Join(s.processes.dir, name) }
+func (s *bankSite) path(name string) string { return filepath.Join(s.processes.Dir, name) }
 
 func loopback(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 // command runs trivet as the administrator, and returns its output.
 func (s *bankSite) command(args ...string) (string, error) {
 	cmd := exec.Command(s.trivet, args...)
-	cmd.Dir, cmd.Stderr = s.processes.dir, os.Stderr
+	cmd.Dir, cmd.Stderr = s.processes.Dir, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("trivet %s: %w", strings.Join(args, " "), err)
@@ -51,10 +52,10 @@ func (s *bankSite) startCluster(ctx context.Context) error {
 	if _, err := s.command(append([]string{"cert", "init"}, names...)...); err != nil {
 		return err
 	}
-	s.members = map[string]*process{}
+	s.members = map[string]*procgroup.Process{}
 	for i, id := range memberIDs {
 		var err error
-		s.members[id], err = s.processes.start(id, s.trivet, "serve", "--id", id, "--data", s.path(id), "--certs", s.path("certs/"+id),
+		s.members[id], err = s.processes.Start(id, s.trivet, "serve", "--id", id, "--data", s.path(id), "--certs", s.path("certs/"+id),
 			"--api", loopback(s.port+5+i), "--peer", loopback(s.port+11+i), "--initial-cluster", strings.Join(peers, ","))
 		if err != nil {
 			return err
@@ -79,12 +80,12 @@ func (s *bankSite) token(name string, flags ...string) (string, error) {
 
 // startBalancer starts HAProxy and its follower. The pools are served at consecutive ports.
 func (s *bankSite) startBalancer(ctx context.Context, token string, pools ...string) error {
-	program, err := haproxy()
+	program, err := procgroup.HAProxy()
 	if err != nil {
 		return err
 	}
 	follow := []string{"pool", "haproxy", "--pool", strings.Join(pools, ","),
-		"--socket", s.path("admin.sock"), "--state-file", s.path("state"), "--map-dir", s.processes.dir}
+		"--socket", s.path("admin.sock"), "--state-file", s.path("state"), "--map-dir", s.processes.Dir}
 	config, err := s.command(append(follow, "--print-config", "--bind", loopback(s.port), "--key", "path,field(3,/)", "--retry-broken")...)
 	if err != nil {
 		return err
@@ -92,20 +93,20 @@ func (s *bankSite) startBalancer(ctx context.Context, token string, pools ...str
 	if err := os.WriteFile(s.path("haproxy.cfg"), []byte(config), 0o600); err != nil {
 		return err
 	}
-	balancer, err := s.processes.start("haproxy", program, "-db", "-f", s.path("haproxy.cfg"))
+	balancer, err := s.processes.Start("haproxy", program, "-db", "-f", s.path("haproxy.cfg"))
 	if err != nil {
 		return err
 	}
-	err = balancer.until(ctx, func() bool {
+	err = balancer.Until(ctx, func() bool {
 		_, err := os.Stat(s.path("admin.sock"))
 		return err == nil
 	})
 	if err != nil {
 		return err
 	}
-	follower, err := s.processes.start("pool-haproxy", "env", append([]string{"TRIVET_TOKEN=" + token, s.trivet}, follow...)...)
+	follower, err := s.processes.Start("pool-haproxy", "env", append([]string{"TRIVET_TOKEN=" + token, s.trivet}, follow...)...)
 	if err == nil {
-		_, err = follower.said(ctx, "connected to HAProxy")
+		_, err = follower.Said(ctx, "connected to HAProxy")
 	}
 	return err
 }
@@ -120,6 +121,6 @@ func (s *bankSite) killLeader(ctx context.Context) error {
 	if leader == nil {
 		return fmt.Errorf("the cluster has no leader")
 	}
-	leader.signal(syscall.SIGKILL)
+	leader.Signal(syscall.SIGKILL)
 	return nil
 }
