@@ -28,11 +28,58 @@ TOOLEXEC = -toolexec 'env GOGC=400 GOMEMLIMIT=1500MiB'
 GO_TEST = $(GO) test $(TOOLEXEC) -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
 LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
 
-##@ Build and run
+.DEFAULT_GOAL := help
+
+##@ Most used
+
+.PHONY: cluster
+cluster: trivet ## run a local three-member cluster (ARGS="--fresh" and other flags of `trivet dev`)
+	$(BIN)/trivet dev $(ARGS)
+
+.PHONY: test
+test: ## run the tests in short mode, in which the long tests are reduced or skipped
+	$(GO_TEST) -short $(LONG_PACKAGES) ./...
+
+.PHONY: build
+build: trivet ## build bin/trivet and the example service, bin/serviceb
+	$(GO) build -o $(BIN)/serviceb ./examples/serviceb
+
+.PHONY: demo
+demo: build ## run a cluster and two instances of the example service
+	tools/scripts/demo
+
+.PHONY: check
+check: ## run gofmt, vet and staticcheck, and check the builds for other platforms, go.mod, the import rules and the links in the docs
+	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
+	$(GO) vet $(TOOLEXEC) ./...
+	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
+	$(GO) run $(STATICCHECK) ./...
+	$(GO) run -C tools/crosscheck . $(CURDIR)
+	$(GO) mod tidy -diff
+	$(GO) test -count=1 ./internal/arch
+
+.PHONY: test-long
+test-long: ## run all tests at full size, including those of `make test`; needs Linux
+	$(GO_TEST) $(LONG_PACKAGES) ./...
+
+.PHONY: install
+install: ## install Trivet, its manual, man pages, shell completions and systemd units below PREFIX; run `make release` first to avoid compiling as root
+	@[ -x $(BIN)/release/trivet ] && [ -x $(BIN)/release/kubectl-trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
+	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
+
+.PHONY: package
+package: ## build .deb, .rpm and .tar.gz packages for amd64 and arm64 in dist (ARCH=amd64 for one architecture)
+	tools/scripts/package
+
+.PHONY: clean
+clean: ## remove build output, but not cluster data
+	rm -rf $(BIN) dist
 
 .PHONY: help
 help: ## list the targets
 	@awk -F':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+
+##@ Build and run
 
 .PHONY: trivet
 trivet: ## build bin/trivet
@@ -41,18 +88,6 @@ trivet: ## build bin/trivet
 .PHONY: kubectl-trivet
 kubectl-trivet: ## build the kubectl plugin, bin/kubectl-trivet
 	$(GO) build -o $(BIN)/kubectl-trivet ./cmd/kubectl-trivet
-
-.PHONY: build
-build: trivet ## build bin/trivet and the example service, bin/serviceb
-	$(GO) build -o $(BIN)/serviceb ./examples/serviceb
-
-.PHONY: cluster
-cluster: trivet ## run a local three-member cluster (ARGS="--fresh" and other flags of `trivet dev`)
-	$(BIN)/trivet dev $(ARGS)
-
-.PHONY: demo
-demo: build ## run a cluster and two instances of the example service
-	tools/scripts/demo
 
 .PHONY: demo-pool
 demo-pool: build ## run a service behind HAProxy, and show what callers see as its instances join, leave, crash and hang (ARGS="-instances 10")
@@ -65,33 +100,11 @@ demo-shop: trivet ## run the example shop under load, kill an instance, the lead
 	$(GO) build -o $(BIN)/shop-check ./examples/shop/check
 	tools/scripts/demo-shop
 
-.PHONY: clean
-clean: ## remove build output, but not cluster data
-	rm -rf $(BIN) dist
-
 ##@ Test
-
-.PHONY: test
-test: ## run the tests in short mode, in which the long tests are reduced or skipped
-	$(GO_TEST) -short $(LONG_PACKAGES) ./...
-
-.PHONY: test-long
-test-long: ## run all tests at full size, including those of `make test`; needs Linux
-	$(GO_TEST) $(LONG_PACKAGES) ./...
-
-.PHONY: check
-check: ## run gofmt, vet and staticcheck, and check the builds for other platforms, go.mod, the import rules and the links in the docs
-	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
-	$(GO) vet $(TOOLEXEC) ./...
-	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
-	$(GO) run $(STATICCHECK) ./...
-	$(GO) run -C tools/crosscheck . $(CURDIR)
-	$(GO) mod tidy -diff
-	$(GO) test -count=1 ./internal/arch
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -111,16 +124,14 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 
 .PHONY: sim
 sim: DURATION =
-sim: ## test simulated clusters under random faults (DURATION=30m for new seeds, or SEEDS=FIRST+COUNT; KIND=lasting for long faults only; TMPDIR=/dev/shm is faster)
-	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run 'TestSimSearch/$(KIND)' ./raftnode
-
-.PHONY: sim-quiet
-sim-quiet: ## test mostly idle simulated clusters under random faults, and check that concurrent reads are linearizable (SEEDS=FIRST+COUNT)
+sim: ## test simulated clusters under random faults (DURATION=30m for new seeds, or SEEDS=FIRST+COUNT; KIND=lasting for long faults, quiet for mostly idle clusters, calm for an hour without elections; TMPDIR=/dev/shm is faster)
+ifeq ($(KIND),quiet)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimMostlyIdleClusterStaysConsistentUnderRandomFaults|TestSimReadsAreLinearizableWhenConfirmationRoundsOverlap' ./raftnode
-
-.PHONY: calm
-calm: ## check that the leader does not change during a simulated hour of load on a slow network
+else ifeq ($(KIND),calm)
 	TRIVET_SIM_CALM=1h $(GO) test -count=1 -timeout 10m -v -run 'TestSimSlowNetwork' ./raftnode
+else
+	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run 'TestSimSearch/$(KIND)' ./raftnode
+endif
 
 .PHONY: availability-sim
 availability-sim: SEEDS = 0+24
@@ -177,16 +188,8 @@ fuzz: ## run every fuzz target for FUZZTIME
 	tools/scripts/fuzz $(FUZZTIME)
 
 .PHONY: mutants
-mutants: ## inject bugs one at a time and check that the tests detect them
-	tools/scripts/mutants
-
-.PHONY: mutants-search
-mutants-search: ## measure how much CPU time `make sim` needs to find each injected bug (ARGS="vote-forgotten")
-	tools/scripts/mutants-search $(ARGS)
-
-.PHONY: mutants-jepsen
-mutants-jepsen: ## inject bugs and check that the jepsen test detects them; takes 15 minutes
-	tools/scripts/mutants-jepsen
+mutants: ## inject bugs one at a time and check that the tests detect them (KIND=jepsen for the jepsen test, search to time `make sim`; ARGS="vote-forgotten")
+	tools/scripts/mutants$(if $(KIND),-$(KIND)) $(ARGS)
 
 ##@ Check clients, releases and integrations (Linux)
 
@@ -307,15 +310,6 @@ release: ## build static, reproducible binaries of trivet and kubectl-trivet in 
 	tools/scripts/package-build $(BIN)/release/trivet
 	tools/scripts/package-build $(BIN)/release/kubectl-trivet kubectl-trivet
 
-.PHONY: install
-install: ## install Trivet, its manual, man pages, shell completions and systemd units below PREFIX; run `make release` first to avoid compiling as root
-	@[ -x $(BIN)/release/trivet ] && [ -x $(BIN)/release/kubectl-trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
-	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
-
-.PHONY: package
-package: ## build .deb, .rpm and .tar.gz packages for amd64 and arm64 in dist (ARCH=amd64 for one architecture)
-	tools/scripts/package
-
 .PHONY: package-check
 package-check: ## check that packages are reproducible and validate the files in deploy
 	tools/scripts/package-check
@@ -323,3 +317,10 @@ package-check: ## check that packages are reproducible and validate the files in
 .PHONY: image
 image: ## build the container image, tagged with its version and with latest (IMAGE=name:tag for another name)
 	tools/scripts/package-image
+
+# The earlier names of some kinds of sim and mutants.
+.PHONY: sim-quiet calm mutants-search mutants-jepsen
+sim-quiet calm:
+	@$(MAKE) --no-print-directory sim KIND=$(@:sim-%=%)
+mutants-search mutants-jepsen:
+	@$(MAKE) --no-print-directory mutants KIND=$(@:mutants-%=%)

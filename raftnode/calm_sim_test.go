@@ -18,7 +18,7 @@ import (
 // down. A round trip then takes up to 200 ms, and the next heartbeat follows within 50 ms, so either side sees
 // gaps of up to 250 ms.
 //
-// `make calm` simulates an hour (TRIVET_SIM_CALM), and `make test` a few minutes.
+// `make sim KIND=calm` simulates an hour (TRIVET_SIM_CALM), and `make test` a few minutes.
 func TestSimSlowNetworkCausesNoElection(t *testing.T) {
 	longtest.Skip(t)
 	last := 5 * time.Minute
