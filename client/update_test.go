@@ -265,3 +265,21 @@ func TestUpdateIncludesTheCallbackErrorIfReadValidationIsCanceled(t *testing.T) 
 	})
 	requireError(t, err, client.NotApplied, context.Canceled, io.ErrNoProgress)
 }
+
+func TestAViewDeletesItsDocumentOnlyIfTheUpdateCommits(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	counts := client.JSON[int](c, "deleted-in-update/")
+	_, err := counts.Put(ctx, "a", 1)
+	require.NoError(t, err)
+
+	abandoned := errors.New("abandoned")
+	_, err = c.Update(ctx, func(tx *client.Tx) error { return errors.Join(counts.In(tx).Delete("a"), abandoned) })
+	require.ErrorIs(t, err, abandoned)
+	_, err = counts.Get(ctx, "a")
+	require.NoError(t, err)
+
+	_, err = c.Update(ctx, func(tx *client.Tx) error { return counts.In(tx).Delete("a") })
+	require.NoError(t, err)
+	_, err = counts.Get(ctx, "a")
+	require.ErrorIs(t, err, client.ErrNotFound)
+}
