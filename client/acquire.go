@@ -20,21 +20,7 @@ import (
 // split into requests of about one TTL. Each has a new key, and takes over the position of its predecessor
 // while that is still waiting (the continues field).
 //
-// Any HTTP client can wait in this way. These are the steps for a lock with a TTL of 10 seconds:
-//
-//  1. Send request A: POST /v1/locks/NAME?timeout=3s with {"ttl":"10s","wait":"10s"} and a random
-//     Idempotency-Key. If it fails, retry it with the same key.
-//  2. Wait until A is in the queue, because continuing a request that was never queued loses the position. A
-//     member sends no confirmation, but a working one queues or refuses a request within its timeout. So assume
-//     that A is queued once it has been open for over 3 seconds without a response, provided that the member
-//     has answered health checks, such as GET /readyz, throughout that time.
-//  3. Five seconds after step 1, leave A open and send B: a copy with a new idempotency key, and with the key
-//     of A in the field continues. Repeat steps 2 and 3, so that C continues B, and so on.
-//  4. When any request returns 200, renew the lock with its token before using it, because it may have been
-//     granted long before the response. If the renewal fails with guard_failed, start over.
-//  5. To stop waiting, cancel the last two requests, because either may hold the position. To cancel one,
-//     continue it with a new idempotency key and "wait":"1ms". Expect 423 locked. A 200 means that the lock
-//     was acquired after all, and must be released.
+// docs/reference/client-protocols.md has the steps for other clients.
 const (
 	// Bounds on the wait of one request. The cluster retains an idempotency key for ten minutes.
 	minLockRequestWait = 4 * time.Second

@@ -58,7 +58,6 @@ var pages = []page{
 	{file: "docs/reference/http-admin.md", afterREADME: true, via: "docs/http-api.md"},
 	{file: "docs/design-keys.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/data.md", afterREADME: true},
-	{file: "docs/reference/values.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/etcd.md", needs: []string{"etcdctl"}, begins: "make cluster", scenes: map[string]scene{
 		"etcdctl ": {
 			before: `end_cluster; . "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; TRIVET_ETCD=10.0.0.1:2379 secured_cluster n1=10.0.0.1:7171 7071

@@ -13,7 +13,8 @@ import (
 	"trivet/trivettest"
 )
 
-// TestGuide runs the Go code of docs/sql.md. The client's TestGoCodeInTheDocsIsQuotedFromTests compares the two.
+// TestGuide runs the recipes of docs/sql.md in Go. The client's TestGoCodeInTheDocsIsQuotedFromTests checks that the
+// page's Go code comes from here.
 func TestGuide(t *testing.T) {
 	t.Parallel()
 	type User struct {

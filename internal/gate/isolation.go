@@ -50,6 +50,8 @@ type leaderWait struct {
 // UntilIsolated returns a context for a request that waits for the local state to change. If the member cannot
 // reach a leader or is Lagging for longer than timeout during the request, the context is canceled with
 // ErrIsolated, because the rest of the cluster may have moved on. The caller must call the returned function.
+//
+// Stale reads do not use it, and neither do lock requests without an identity, so those keep waiting.
 func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waits, w := &g.waits, &leaderWait{time.Now(), timeout, cancel}

@@ -14,7 +14,7 @@ import (
 	"trivet/internal/procgroup"
 )
 
-// bankStory checks the contract of docs/pools.md with default settings: a request with an idempotency key takes
+// bankStory checks the contract of docs/pool-requests.md with default settings: a request with an idempotency key takes
 // effect at most once, and if its owner dies or hangs, the caller gets the true result from the successor.
 type bankStory struct {
 	site  bankSite

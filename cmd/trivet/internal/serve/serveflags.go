@@ -67,8 +67,9 @@ To bootstrap a cluster, start each initial member with the same
 
 To add a member, start it with --join and the API URL of any member. It retries
 until it is admitted, catches up, and becomes a voter unless --role is replica.
-An interrupted join resumes on restart. Both flags are ignored once the data
-directory is initialized.
+An interrupted join resumes on restart. Neither flag changes the membership
+once the data directory is initialized, but a member that listens on all
+addresses still reads its own address from --initial-cluster.
 
 With both flags, one command line works for the life of the cluster, even if a
 container loses its volume. A listed member bootstraps the cluster with the
