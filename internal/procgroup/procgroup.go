@@ -43,7 +43,7 @@ func (ps *Group) Run(f func() error) (err error) {
 
 // Process is a program that a Group has started.
 type Process struct {
-	name  string
+	Name  string
 	Cmd   *exec.Cmd
 	Log   string
 	Ended chan struct{}
@@ -51,7 +51,7 @@ type Process struct {
 
 // Start starts a program. It gets no signal of the terminal.
 func (ps *Group) Start(name, program string, args ...string) (*Process, error) {
-	p := &Process{name: name, Log: filepath.Join(ps.Dir, name+".log"), Ended: make(chan struct{})}
+	p := &Process{Name: name, Log: filepath.Join(ps.Dir, name+".log"), Ended: make(chan struct{})}
 	log, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (p *Process) Until(ctx context.Context, done func() bool) error {
 		select {
 		case <-p.Ended:
 			text, _ := os.ReadFile(p.Log)
-			return fmt.Errorf("%s has ended: %s", p.name, strings.TrimSpace(string(text)))
+			return fmt.Errorf("%s has ended: %s", p.Name, strings.TrimSpace(string(text)))
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(5 * time.Millisecond):

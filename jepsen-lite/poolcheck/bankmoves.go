@@ -162,7 +162,7 @@ func (p *bankPool) block(ctx context.Context) error {
 				continue
 			}
 			if status := in.Cmd.ProcessState.ExitCode(); status != 1 {
-				return fmt.Errorf("%s exited with status %d instead of 1", in.name, status)
+				return fmt.Errorf("%s exited with status %d instead of 1", in.Name, status)
 			}
 			var err error
 			if p.instances[i], err = p.start(ctx); err != nil {
