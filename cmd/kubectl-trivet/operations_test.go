@@ -134,6 +134,21 @@ func TestSurvivorIsChosenOnlyIfNoBetterOneCanExist(t *testing.T) {
 	}
 }
 
+func TestRefusalNeverAdvisesRecoveringFromAnotherCluster(t *testing.T) {
+	old, recent := inspection{id: "old", cluster: "c", revision: 5, index: 8}, inspection{id: "recent", cluster: "c", revision: 6, index: 9}
+	stranger := inspection{id: "stranger", cluster: "d", revision: 100}
+	found := []inspection{stranger, {}, {}, old, recent}
+
+	_, err := chooseSurvivor(found, "old", false)
+	require.ErrorContains(t, err, "recent has later data than old: recover from it")
+	_, err = chooseSurvivor(found, "recent", false)
+	require.ErrorContains(t, err, "stranger belongs to another cluster")
+	require.NotContains(t, err.Error(), "recover from it")
+	got, err := chooseSurvivor(found, "recent", true)
+	require.NoError(t, err)
+	require.Equal(t, "recent", got)
+}
+
 func TestCertsNeverReplacesCertificatesOrAToken(t *testing.T) {
 	for _, applied := range []bool{false, true} {
 		f := newFake(t, filepath.Join(t.TempDir(), "certs"), 0)

@@ -140,12 +140,15 @@ func chooseSurvivor(found []inspection, named string, force bool) (string, error
 			intact++
 		}
 	}
+	latestOwn := slices.MaxFunc(slices.DeleteFunc(usable, func(in inspection) bool { return in.cluster != chosen.cluster }), compareLogs)
 	switch {
 	case force:
 	case intact > len(found)/2:
-		return "", fmt.Errorf("%d of %d volumes have data, which is a quorum: find out from the logs why their members do not serve, or run kubectl trivet recover %s --force", intact, len(found), latest.id)
+		return "", fmt.Errorf("%d of %d volumes have data, which is a quorum: find out from the logs why their members do not serve, or run kubectl trivet recover %s --force", intact, len(found), latestOwn.id)
+	case compareLogs(chosen, latestOwn) < 0:
+		return "", fmt.Errorf("%s has later data than %s: recover from it, or pass --force to lose that data", latestOwn.id, named)
 	case compareLogs(chosen, latest) < 0:
-		return "", fmt.Errorf("%s has later data than %s: recover from it, or pass --force to lose that data", latest.id, named)
+		return "", fmt.Errorf("%s belongs to another cluster, which has a higher revision than that of %s: if %[2]s has the data that you want, pass --force to lose the other cluster's", latest.id, named)
 	}
 	return chosen.id, nil
 }
