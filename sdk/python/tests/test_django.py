@@ -228,6 +228,38 @@ class FullCacheTest(BackendTest):
         self.assertLess(len(self.cache.keys(f"{large}*")), 10)
         self.assertEqual(self.cache.get_many(throttles), throttles)
 
+    def test_culls_the_pages_of_a_previous_key_prefix_before_throttles(self) -> None:
+        previous = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "previous"})
+        previous.set_many({f"views.decorators.cache.cache_page.{n}": bytes(100_000) for n in range(20)})
+        self.check_first_cull_spares_throttles(previous)
+
+    def test_culls_the_large_entries_of_a_previous_version_before_throttles(self) -> None:
+        previous = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "VERSION": 0})
+        previous.set_many({f"report:{n}": bytes(100_000) for n in range(20)})
+        self.check_first_cull_spares_throttles(previous)
+
+    def test_does_not_sort_a_cache_of_many_keys(self) -> None:
+        self.client.put(self.prefix + "zz/document", "x" * 900_000)
+        self.cache.set_many(dict.fromkeys(range(1000), 1))
+        self.set_quota(1_000_000)
+        with (
+            mock.patch.object(_cull, "_MAX_SORTED_KEYS", 513),
+            mock.patch.object(_cull, "read", wraps=_cull.read) as read,
+        ):
+            self.cache.set("new", 1)
+        self.assertTrue(read.called)
+        self.assertEqual([op for call in read.call_args_list for op in call.args[1] if "sort" in op], [])
+
+    def check_first_cull_spares_throttles(self, previous: TrivetCache) -> None:
+        throttles = {f"throttle_{n}": n for n in range(1000, 2000)}
+        self.cache.set_many(throttles)
+        previous.set_many({f"throttle_{n}": n for n in range(100)})
+        self.set_quota(2**30)
+        quotas = self.client.request("GET", "/v1/quotas")["quotas"]
+        self.set_quota(next(quota["used_bytes"] for quota in quotas if quota["prefix"] == self.prefix))
+        self.assertTrue(stores(self.cache, "throttle_1500-new", 1))
+        self.assertEqual(len(self.cache.get_many(throttles)), len(throttles))
+
     def test_lists_its_candidates_once_if_one_cull_makes_room(self) -> None:
         self.cache.set_many(dict.fromkeys(range(1000, 3000), 1))
         self.set_quota(2000 * _cull.charged_bytes(self.prefix + ":1:1000", _entries.dumps(1)))

@@ -14,6 +14,7 @@ import re
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from string import ascii_letters, digits
+from time import monotonic
 from typing import Any
 
 from .._calls import MAX_OPERATIONS, Calls
@@ -31,6 +32,9 @@ _SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
 _WINDOW_KEYS = 80
 _INITIAL_KEYS = 2
 _SWEPT_KEYS = _SAMPLE_KEYS - 3 * _WINDOW_KEYS - len(digits + ascii_letters) * _INITIAL_KEYS
+_MISSED_RATIO = 4  # a sample has missed the large entries if the average entry is this much larger than its worst
+_MAX_SORTED_KEYS = 16_384  # dozens of processes that sort a larger cache at once overload a member
+_SORTED_KEYS_PER_SECOND = 2000  # limits how often a process has the cluster sort a cache by age
 _CULLED_SHARE = 1 / 4  # of the sample's bytes
 _RANK_SPREAD = 100
 _DELETED_AT_ONCE = MAX_OPERATIONS // 4  # each takes a nested transaction, a comparison and a delete
@@ -41,6 +45,8 @@ _PAGE_RANK_BYTES = 32 * 1024
 _sweeps: dict[str, str] = {}
 # For each prefix, the key that ranked worst in the last cull of this process.
 _last_victims: dict[str, str] = {}
+# For each prefix, when this process may next have the cluster sort the cache.
+_next_sorts: dict[str, float] = {}
 
 
 @dataclass(frozen=True)
@@ -74,17 +80,19 @@ class Cull:
     async def retry(self, write: Callable[[], Awaitable[T]], refusal: TrivetError) -> T:
         """Repeats a write that a quota has refused, and culls in between. It raises if that has not made room."""
         quota = re.search(r"its quota is (\d+)", str(refusal))  # only admins may read the quotas themselves
-        if quota and self.needed_bytes > int(quota[1]) / 2:
+        quota_bytes = int(quota[1]) if quota else 0
+        if quota and self.needed_bytes > quota_bytes / 2:
             raise refusal  # one write is not worth most of the cache
         for _ in range(_MAX_CULLS):
-            keys, revision, last_swept = await self._candidates()
+            count = (await read(self.trivet, [_listing(prefix=self.prefix, limit=1)]))["results"][0]["count"]
+            keys, revision, last_swept = await self._candidates(count)
             try:
                 return await write()
             except TrivetError as error:
                 if not is_prefix_full(error):
                     raise
             _sweeps[self.prefix] = last_swept
-            if not await self._cull(keys, revision):
+            if not await self._cull(keys, revision, count, quota_bytes):
                 break
             try:
                 return await write()
@@ -93,10 +101,14 @@ class Cull:
                     raise
         return await write()
 
-    async def _cull(self, keys: set[str], revision: int) -> bool:
+    async def _cull(self, keys: set[str], revision: int, count: int, quota_bytes: int) -> bool:
         """Reports whether another cull could help."""
         try:
             sample = await self._sample(keys.difference(self.written_keys), revision)
+            if sample and _SAMPLE_KEYS < count <= _MAX_SORTED_KEYS:
+                worst = max(sample, key=lambda entry: entry.rank(revision))
+                if worst.size_bytes * _MISSED_RATIO < quota_bytes / count:
+                    sample += await self._sample_by_age(keys.union(self.written_keys), revision, count)
         except TrivetError as error:
             if error.code != "compacted":
                 raise
@@ -109,7 +121,7 @@ class Cull:
             await self.trivet.txn(then=[_delete_if_unchanged(v) for v in victims[start : start + _DELETED_AT_ONCE]])
         return True
 
-    async def _candidates(self) -> tuple[set[str], int, str]:
+    async def _candidates(self, count: int) -> tuple[set[str], int, str]:
         """Returns keys, the revision at which they were listed, and the key after which the sweep continues.
 
         Adjacent keys tend to hold the same kind of entry. So in a large cache, windows surround the first cached page,
@@ -117,7 +129,7 @@ class Cull:
         order, which each process begins at a key of its own. Finding the oldest keys would take a scan of the cache.
         """
         listings = [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)]
-        if (await read(self.trivet, [_listing(prefix=self.prefix, limit=1)]))["results"][0]["count"] > _SAMPLE_KEYS:
+        if count > _SAMPLE_KEYS:
             pages, written = self.key_for(f"{PAGE_NAME}cache_page"), min(self.written_keys)
             listings = [self._after(_sweeps.get(self.prefix, written), _SWEPT_KEYS)]
             for center in (pages, written, _last_victims.get(self.prefix, pages)):
@@ -164,6 +176,27 @@ class Cull:
                 unread_bytes -= entry.size_bytes if entry else len(str(item))
                 if entry:
                     sample.append(entry)
+        return sample
+
+    async def _sample_by_age(self, known: set[str], revision: int, count: int) -> list[_Entry]:
+        """Samples the oldest and the newest entries, which finds those of a previous `VERSION` or `KEY_PREFIX`.
+
+        That takes a scan of the cache, so it is the last resort.
+        """
+        if monotonic() < _next_sorts.get(self.prefix, 0):
+            return []
+        sample = []
+        for order in ("asc", "desc"):
+            listing = _listing(prefix=self.prefix, sort="mod_revision", order=order, limit=_SAMPLE_KEYS)
+            try:
+                keys = _listed_keys(await read(self.trivet, [listing])) - known
+            except TrivetError as error:
+                if error.code != "too_large":  # the cluster limits the keys that it sorts
+                    raise
+                break
+            sample += await self._sample({key for key in keys if not self._is_nested(key)}, revision)
+            known = known | keys
+        _next_sorts[self.prefix] = monotonic() + count / _SORTED_KEYS_PER_SECOND
         return sample
 
     def _choose(self, sample: list[_Entry], revision: int) -> list[_Entry]:
