@@ -13,6 +13,9 @@ const (
 	// maxBytes limits the size of the queued lines of each class. A line is accepted while the queue is below
 	// the limit, even if it then exceeds it.
 	maxBytes = 1 << 20
+	// maxAuditBytes replaces maxBytes for the writer that Audit returns, whose callers have nowhere else to write.
+	// The records of a single request can exceed maxBytes, so even a healthy output would lose those that follow.
+	maxAuditBytes = 16 << 20
 	// waitPerSecond limits the total time per second that callers of Write wait for their lines to be written.
 	waitPerSecond = 20 * time.Millisecond
 	// flushTimeout limits how long a blocked output delays the exit.
@@ -98,20 +101,20 @@ func (q *Queue) AuditUnreported() bool {
 }
 
 // Write queues or drops p. It never fails.
-func (q *Queue) Write(p []byte) (int, error) { return q.write(p, ordinary) }
+func (q *Queue) Write(p []byte) (int, error) { return q.write(p, ordinary, maxBytes) }
 
 // Audit returns a writer for audit records, which other lines cannot crowd out.
 func (q *Queue) Audit() io.Writer { return auditWriter{q} }
 
 type auditWriter struct{ q *Queue }
 
-func (w auditWriter) Write(p []byte) (int, error) { return w.q.write(p, audit) }
+func (w auditWriter) Write(p []byte) (int, error) { return w.q.write(p, audit, maxAuditBytes) }
 
-func (q *Queue) write(p []byte, c class) (int, error) {
+func (q *Queue) write(p []byte, c class, limitBytes int) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	if written, err := q.add(p, c); err == nil {
+	if written, err := q.add(p, c, limitBytes); err == nil {
 		began := time.Now()
 		if left := q.spend(0); left > 0 {
 			_ = await(written, left) // drain counts a failed write as dropped
@@ -135,7 +138,7 @@ func (q *Queue) spend(d time.Duration) time.Duration {
 // Confirm queues an audit record, and returns nil if it is written within the timeout. It fails at once
 // if an earlier line is outstanding. After a failure, the record may still be written.
 func (q *Queue) Confirm(record []byte, timeout time.Duration) error {
-	written, err := q.add(record, audit)
+	written, err := q.add(record, audit, maxBytes)
 	if err != nil {
 		return err
 	}
@@ -155,7 +158,7 @@ func await(written <-chan error, timeout time.Duration) error {
 // written, but for two seconds at most: a blocked write cannot be canceled, and is abandoned.
 func (q *Queue) Flush(last string) {
 	if last != "" {
-		_, _ = q.add([]byte(last), final) // the wait for drained below covers this line
+		_, _ = q.add([]byte(last), final, maxBytes) // the wait for drained below covers this line
 	}
 	q.mu.Lock()
 	drained := q.drained
@@ -171,10 +174,10 @@ func (q *Queue) Flush(last string) {
 
 // add queues a copy of p. If the output was idle, it returns a channel for the result of the write. It returns
 // errBlocked if p was queued behind other output, and errFull if p was dropped.
-func (q *Queue) add(p []byte, c class) (<-chan error, error) {
+func (q *Queue) add(p []byte, c class, limitBytes int) (<-chan error, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.bytes[c] >= maxBytes {
+	if q.bytes[c] >= limitBytes {
 		q.dropped[c] += countLines(p)
 		return nil, errFull
 	}

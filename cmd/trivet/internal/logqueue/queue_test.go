@@ -126,3 +126,24 @@ func TestEveryLineIsWrittenInOrderOrReportedAsDropped(t *testing.T) {
 		})
 	}
 }
+
+// The records of one batch request can exceed maxBytes, and those of other requests arrive while they are written.
+func TestLargeBatchesOfAuditRecordsAreKeptUpToALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(taking(50 * time.Millisecond))
+		batch := strings.Repeat(strings.Repeat("x", 511)+"\n", 4096)
+		for range 4 {
+			fmt.Fprint(q.Audit(), batch)
+		}
+		fmt.Fprintln(q.Audit(), "record")
+		_, dropped := q.Dropped()
+		require.Zero(t, dropped)
+
+		for range 16 {
+			fmt.Fprint(q.Audit(), batch)
+		}
+		_, dropped = q.Dropped()
+		require.NotZero(t, dropped)
+		q.Flush("")
+	})
+}
