@@ -55,6 +55,8 @@ type Queue struct {
 	pending           []line
 	bytes             [classes]int
 	dropped, reported [classes]uint64
+	// working is set if the last write succeeded, and no call of Confirm has timed out since.
+	working bool
 	// drained is nil while the output is idle. Otherwise the drain goroutine is running, and closes the channel
 	// when it exits.
 	drained chan struct{}
@@ -136,13 +138,22 @@ func (q *Queue) spend(d time.Duration) time.Duration {
 }
 
 // Confirm queues an audit record, and returns nil if it is written within the timeout. It fails at once
-// if an earlier line is outstanding. After a failure, the record may still be written.
+// if an earlier line is outstanding, unless the output is working: callers that never waited could keep a slow
+// output from catching up. After a failure, the record may still be written.
 func (q *Queue) Confirm(record []byte, timeout time.Duration) error {
 	written, err := q.add(record, audit, maxBytes)
-	if err != nil {
+	q.mu.Lock()
+	catchingUp := errors.Is(err, errBlocked) && q.working
+	q.mu.Unlock()
+	if err != nil && !catchingUp {
 		return err
 	}
-	return await(written, timeout)
+	if err = await(written, timeout); err != nil {
+		q.mu.Lock()
+		q.working = false
+		q.mu.Unlock()
+	}
+	return err
 }
 
 func await(written <-chan error, timeout time.Duration) error {
@@ -172,8 +183,8 @@ func (q *Queue) Flush(last string) {
 	}
 }
 
-// add queues a copy of p. If the output was idle, it returns a channel for the result of the write. It returns
-// errBlocked if p was queued behind other output, and errFull if p was dropped.
+// add queues a copy of p. It returns a channel for the result of the write, with errBlocked if p was queued
+// behind other output. If p was dropped, it returns only errFull.
 func (q *Queue) add(p []byte, c class, limitBytes int) (<-chan error, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -185,7 +196,7 @@ func (q *Queue) add(p []byte, c class, limitBytes int) (<-chan error, error) {
 	l := line{bytes.Clone(p), c, make(chan error, 1)}
 	q.pending = append(q.pending, l)
 	if q.drained != nil {
-		return nil, errBlocked
+		return l.written, errBlocked
 	}
 	q.drained = make(chan struct{})
 	go q.drain()
@@ -208,6 +219,7 @@ func (q *Queue) drain() {
 			if q.bytes[l.class] -= len(l.text); err != nil {
 				q.dropped[l.class] += countLines(l.text)
 			}
+			q.working = err == nil
 			l.written <- err
 		}
 		q.report()

@@ -147,3 +147,18 @@ func TestLargeBatchesOfAuditRecordsAreKeptUpToALimit(t *testing.T) {
 		q.Flush("")
 	})
 }
+
+// Callers that never waited would add records faster than a slow output writes them, so it would never become idle.
+func TestConfirmSucceedsAgainAfterASlowOutputHasStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stall := 5 * time.Second
+		q := New(&output{before: func() error { time.Sleep(stall + 2*time.Millisecond); stall = 0; return nil }}) // virtual
+		var err error
+		for range 10_000 {
+			err = q.Confirm([]byte("record\n"), time.Second)
+			time.Sleep(time.Millisecond) // virtual
+		}
+		time.Sleep(time.Hour) // virtual
+		require.NoError(t, err)
+	})
+}
