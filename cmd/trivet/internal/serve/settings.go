@@ -22,7 +22,9 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		name := cli.EnvName(f.Name)
 		value := os.Getenv(name)
-		if err != nil || len(value) < 2 || f.Value.String() != value || f.Name == "cluster-token" { // the cluster token may be any text
+		// Nothing else would reject a mistyped audit prefix. In that list, double quotes are part of the syntax.
+		literal := f.Value.String() == value || f.Name == "audit-prefix" && !cli.OnCommandLine(cmd, f.Name) && !strings.Contains(value, `"`)
+		if err != nil || len(value) < 2 || !literal || f.Name == "cluster-token" { // the cluster token may be any text
 			return
 		}
 		if strings.ContainsRune(`"'`, rune(value[0])) && value[len(value)-1] == value[0] { // docker --env-file does not strip quotes
