@@ -172,3 +172,18 @@ func TestRedisExportFailsIfAnotherServerTakesOver(t *testing.T) {
 	_, stderr, err = second.export("k:*")
 	require.NoError(t, err, "a user who may not run INFO can export: %s", stderr)
 }
+
+func TestRedisExportWarnsIfNoKeyMatches(t *testing.T) {
+	r := startRedis(t)
+	r.do(`EVAL "for i = 1, 1200 do redis.call('SET', 'k:' .. i, i) end" 0`)
+	out, stderr, err := r.export("k:")
+	require.NoError(t, err, stderr)
+	require.Empty(t, out)
+	require.Contains(t, stderr, "no key matches 'k:'")
+
+	for _, pattern := range []string{"k:1", "k:2", "k:3"} { // most pages are empty
+		_, stderr, err = r.export(pattern)
+		require.NoError(t, err, stderr)
+		require.Empty(t, stderr)
+	}
+}
