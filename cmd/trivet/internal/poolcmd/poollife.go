@@ -290,9 +290,14 @@ func (l *poolLife) enter(ctx context.Context, drained bool) (*client.PoolMember,
 
 // leave removes the instance without waiting for a drain, because its process has exited or hangs.
 func (r *poolRun) leave(m *client.PoolMember) {
-	atOnce, cancel := context.WithCancel(context.Background())
-	cancel()
-	if err := m.Leave(atOnce); err != nil && !errors.Is(err, context.Canceled) {
+	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
+	defer cancel()
+	// With an ended context, Leave skips the drain, but may give up before a failover is over, and returns only the
+	// drain's error. The second call has nothing to drain, and succeeds if the instance has already left.
+	atOnce, skipDrain := context.WithCancel(ctx)
+	skipDrain()
+	_ = m.Leave(atOnce)
+	if err := m.Leave(ctx); err != nil {
 		r.say("cannot remove the instance, which will expire after its TTL: %s", cli.OneLine(err))
 	}
 }
