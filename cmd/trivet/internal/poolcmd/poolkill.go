@@ -30,7 +30,8 @@ func (r *poolRun) awaitLastingHang(ctx context.Context) <-chan struct{} {
 	})
 	watch := hangWatch{
 		limit: r.killAfter(), interval: r.hung / 10, timeout: r.healthTimeout, check: r.checkHealth, started: r.passedCheck.Load,
-		excused: func(ctx context.Context) bool { return drained.Load() || !r.clusterServes(ctx) },
+		lastResponse: func() time.Time { return *r.respondedAt.Load() },
+		excused:      func(ctx context.Context) bool { return drained.Load() || !r.clusterServes(ctx) },
 	}
 	lasts := make(chan struct{})
 	go func() {
@@ -56,6 +57,9 @@ type hangWatch struct {
 	check                    func(context.Context) error
 	// started reports whether the command has passed any check. It may hang before this watch makes its first.
 	started func() bool
+	// lastResponse returns when the command last responded to any check, including those for the membership.
+	// It is called only once the command has started.
+	lastResponse func() time.Time
 	// excused reports whether the command has a reason to be silent at present.
 	excused func(context.Context) bool
 }
@@ -79,6 +83,7 @@ func (w hangWatch) await(ctx context.Context) bool {
 		}
 		// If this process was paused too, the pause says nothing about the command.
 		silent += min(time.Since(began), w.interval+w.timeout)
+		silent = min(silent, time.Since(w.lastResponse()))
 		excused := w.excused(ctx)
 		if excused || wasExcused { // the excuse may have held for most of this check
 			silent = 0

@@ -20,7 +20,8 @@ import (
 // phase is how a command and the cluster behave for some time.
 type phase struct {
 	length time.Duration
-	// health is "ok", "failing", "silent", or "paused" for a check during which the whole machine stands still.
+	// health is "ok", "failing", "silent", "paused" for a check during which the whole machine stands still, or
+	// "overloaded" if the watch's checks time out while other checks get a response.
 	health  string
 	excused bool
 }
@@ -40,6 +41,8 @@ func TestOnlyAHangThatLastsWithoutAnExcuseKillsTheCommand(t *testing.T) {
 		"a failing health check":      {[]phase{ok, {time.Hour, "failing", false}}, false},
 		"a drain or an outage":        {[]phase{ok, {time.Hour, "silent", true}, {18 * s, "silent", false}}, false},
 		"a paused machine":            {[]phase{ok, {time.Hour, "paused", false}}, false},
+		"responses to other checks":   {[]phase{ok, {time.Hour, "overloaded", false}}, false},
+		"a hang after an overload":    {[]phase{ok, {time.Hour, "overloaded", false}, {30 * s, "silent", false}}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,6 +60,12 @@ func TestOnlyAHangThatLastsWithoutAnExcuseKillsTheCommand(t *testing.T) {
 					limit: 20 * s, interval: s, timeout: 5 * s,
 					started: func() bool { return c.phases[0].health == "ok" },
 					excused: func(context.Context) bool { return now().excused },
+					lastResponse: func() time.Time {
+						if now().health == "overloaded" {
+							return time.Now().Add(-10 * s)
+						}
+						return began
+					},
 					check: func(context.Context) error {
 						switch p := now(); p.health {
 						case "ok":
@@ -105,6 +114,15 @@ func TestACommandThatHangsRightAfterItsFirstHealthCheckIsKilled(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("the command was not killed")
 	}
+}
+
+// A service may redirect every path, for example to a maintenance page.
+func TestARedirectIsAResponseToAHealthCheck(t *testing.T) {
+	command := httptest.NewServer(http.RedirectHandler("/maintenance", http.StatusFound))
+	t.Cleanup(command.Close)
+	r := &poolRun{address: command.Listener.Addr().String(), health: "/healthz", healthTimeout: time.Minute}
+	require.Equal(t, statusError{"/healthz", http.StatusFound}, r.checkHealth(t.Context()))
+	require.False(t, r.passedCheck.Load())
 }
 
 // A token may expire before its file is renewed. Later drains must still be noticed.

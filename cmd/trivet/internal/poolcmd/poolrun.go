@@ -113,6 +113,8 @@ type poolRun struct {
 	drain, timeout, healthTimeout   time.Duration
 	// passedCheck is set once the command has passed a check of --health.
 	passedCheck atomic.Bool
+	// respondedAt is when a check of --health last got a response. It is set before passedCheck.
+	respondedAt atomic.Pointer[time.Time]
 }
 
 func (r *poolRun) instance() client.Instance {
@@ -255,14 +257,19 @@ func (r *poolRun) checkHealth(ctx context.Context) error {
 		}
 		return err
 	}
-	status, _, err := connect.NewRawClient(connect.Credentials{}).Do(ctx, http.MethodGet, "http://"+r.address+r.health, nil)
-	if err == nil && status/100 != 2 {
-		err = statusError{r.health, status}
+	raw := connect.NewRawClient(connect.Credentials{})
+	// A redirect fails the check, but shows that the command is not hung.
+	raw.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	status, _, err := raw.Do(ctx, http.MethodGet, "http://"+r.address+r.health, nil)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		r.passedCheck.Store(true)
+	r.respondedAt.Store(new(time.Now()))
+	if status/100 != 2 {
+		return statusError{r.health, status}
 	}
-	return err
+	r.passedCheck.Store(true)
+	return nil
 }
 
 // statusError is a health check that got a response other than 2xx.
