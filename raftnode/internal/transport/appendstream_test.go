@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -85,6 +86,23 @@ func TestLateResponseIsNeverMatchedToAnotherRequest(t *testing.T) {
 		require.Equal(t, raft.RPCResponse{Response: &raft.AppendEntriesResponse{Term: 7}}, <-outcome)
 		require.Empty(t, hanging, "a new term waits for no request of the last")
 		require.Error(t, (<-hanging).Error)
+	})
+}
+
+// A fault that silenced both connections would otherwise cost their two timeouts, one after the other.
+func TestEntriesUseANewConnectionAfterASnapshotHasFailed(t *testing.T) {
+	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+		streamOfAnAppend := func() *appendStream {
+			outcome := sending(leader, 5)
+			rpc := <-follower.Consumer()
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 5}, nil)
+			require.NoError(t, (<-outcome).Error)
+			return leader.appends.idle["n1"]
+		}
+		before := streamOfAnAppend()
+		snapshot := &raft.InstallSnapshotRequest{RPCHeader: request(5).RPCHeader, Term: 5, LastLogIndex: 9, LastLogTerm: 4, Size: 1}
+		require.Error(t, leader.InstallSnapshot("n1", "", snapshot, new(raft.InstallSnapshotResponse), iotest.ErrReader(errors.New("lost"))))
+		require.NotSame(t, before, streamOfAnAppend())
 	})
 }
 

@@ -27,6 +27,10 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req 
 	defer r.end()
 	if err := t.sendSnapshot(r, req, resp, data); err != nil {
 		r.failed(err)
+		// The same fault may have silenced the idle stream for entries, which would then cost a timeout of its own.
+		if idle := t.appends.swap(id, nil); idle != nil {
+			idle.Close()
+		}
 		return err
 	}
 	if resp.Success {
