@@ -47,6 +47,9 @@ func runWithDeposed(t *testing.T, f func(s *sim, old deposed)) {
 				old.dir = filepath.Join(dir, old.ID())
 				term := old.Term()
 				s.isolate(old.ID())
+				// The network delivers the request in flight once it heals, so that request must not have all the entries.
+				old.raft.Barrier(0)
+				time.Sleep(5 * time.Millisecond) // virtual: until it is sent
 				for range 30 {
 					old.raft.Barrier(0)
 				}
