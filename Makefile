@@ -26,7 +26,7 @@ TOOLEXEC = -toolexec 'env GOGC=400 GOMEMLIMIT=1500MiB'
 
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 GO_TEST = $(GO) test $(TOOLEXEC) -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
-LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
+LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./internal/etcdapi ./cmd/trivet/internal/backup
 
 .DEFAULT_GOAL := help
 
@@ -114,7 +114,7 @@ race-check: ## run the most concurrent packages under the race detector
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
 	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlapOnly|OlderCopy|DetectsAFork|RolledBackMemberIsRefused|DuplicateClusters|ReadersSeeConsistentState|WatchersMatchTheChangeLog|RestoreRebuildsIndexes' -skip 'DuplicateClusters/TLS' ./raftnode ./raftnode/internal/readindex ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
-	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./etcdapi
+	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./internal/etcdapi
 
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters
@@ -278,15 +278,15 @@ ui-figures: trivet ## measure how fast the web UI loads and scrolls through a mi
 ##@ Regenerate (Linux)
 
 .PHONY: generate
-generate: ## regenerate the protobuf code from trivetpb/trivet.proto
-	cd trivetpb && $(GO) run $(BUF) generate --output "$(PROTO_OUT)"
-	cd trivetpb && sed -i -E -f depth.sed "$(PROTO_OUT)/trivet_vtproto.pb.go" && gofmt -w "$(PROTO_OUT)/trivet_vtproto.pb.go"
+generate: ## regenerate the protobuf code from internal/trivetpb/trivet.proto
+	cd internal/trivetpb && $(GO) run $(BUF) generate --output "$(PROTO_OUT)"
+	cd internal/trivetpb && sed -i -E -f depth.sed "$(PROTO_OUT)/trivet_vtproto.pb.go" && gofmt -w "$(PROTO_OUT)/trivet_vtproto.pb.go"
 
 .PHONY: generate-check
 generate-check: ## check that the protobuf code is current, without changing it; the first run builds buf
 	@out=$$(mktemp -d) && trap 'rm -rf "$$out"' EXIT && $(MAKE) --no-print-directory generate PROTO_OUT="$$out" && \
 		for file in "$$out"/*; do \
-			diff -u "trivetpb/$${file##*/}" "$$file" || { echo "trivetpb/$${file##*/} is out of date: run make generate"; exit 1; }; \
+			diff -u "internal/trivetpb/$${file##*/}" "$$file" || { echo "internal/trivetpb/$${file##*/} is out of date: run make generate"; exit 1; }; \
 		done
 
 .PHONY: manifests

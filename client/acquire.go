@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Lock acquisition

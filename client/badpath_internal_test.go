@@ -21,7 +21,7 @@ import (
 
 	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // overBothPaths runs a test with a client of one address, over the fast path and over net/http.

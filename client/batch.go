@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"trivet/client/internal/h1"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

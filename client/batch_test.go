@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const underWay = 2 // the number of write batches that can be in flight

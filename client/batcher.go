@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Concurrent calls share requests, like group commit on the server. There is one batcher for writes, and for

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client/internal/failover"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // respondToGets responds to a batch of gets for keys that do not exist.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // call is one operation in a batcher. From submit until it ends, two goroutines share it: the caller, which

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"trivet/internal/adminjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Cluster describes a cluster as seen by the responding member.

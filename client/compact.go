@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Compact discards the history before the given revision, which becomes the oldest readable one.

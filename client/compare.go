@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Compare is a condition of a transaction. A missing key has no value, and its version, revisions

@@ -10,7 +10,7 @@ import (
 
 	"trivet/client"
 	"trivet/client/scsstore"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestNoErrorOrHookOfTheSessionStoreHasAToken(t *testing.T) {

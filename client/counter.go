@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 type (

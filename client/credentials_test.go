@@ -19,7 +19,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The client generates tokens in the format that the cluster expects.

@@ -7,7 +7,7 @@ import (
 
 	"trivet/internal/prefix"
 	"trivet/internal/protoout"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A call is encoded as a BatchOp of trivet.proto. Gets and puts are encoded by hand, because allocating

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The hand-written encoders for gets and puts match the generated code. The sizes straddle the points at which

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Outcome describes whether a failed write took effect.

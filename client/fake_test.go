@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // fake imitates a cluster's batches and sessions, with a map as its state. If lenient is set, it accepts any

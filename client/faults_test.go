@@ -22,7 +22,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/testports"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // faulty is a server that reads each request, responds with raw bytes from the test, and closes the connection

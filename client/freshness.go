@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A read that is weaker than linearizable carries the highest revision that the client has seen, and the member

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Put, Delete, DeleteRange, Add and Txn with an idempotency key are sent unbatched, and get a JSON response.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IndexSpec defines an index on the JSON documents under a key prefix. The cluster maintains it on

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IndexReport lists the documents that an index omits or cannot accept. The counts are complete even

@@ -3,7 +3,7 @@ package client
 import (
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // KeyRange is a contiguous range of keys in byte order. Create one with Key, Prefix, Between, From

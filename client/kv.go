@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Item is a key with its value and metadata at some revision. The fields have the same meaning as

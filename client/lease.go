@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Lease limits the lifetime of the keys attached to it with [WithLease]. When the lease is revoked

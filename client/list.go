@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"trivet/client/internal/h1"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A list is fetched in parts. The first is small, because most lists are short or abandoned early. Unless the

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"trivet/internal/adminjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The calls that add, remove, promote and demote members are declarative: they succeed if the membership is

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Op is an operation in a transaction. Create one with a function or method whose name starts with Op, such as

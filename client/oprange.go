@@ -3,7 +3,7 @@ package client
 import (
 	"math"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Sorting and filtering options for OpRange.

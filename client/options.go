@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
-	"trivet/trivetpb"
 )
 
 // Each call has its own option type, so passing an unsupported option is a compile-time error. If two options

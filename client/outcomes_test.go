@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A token is replaced and revoked while a write is in flight. The write is applied at most once, and its

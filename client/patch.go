@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 type (

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Instance describes a process that joins a pool.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Pool requests and their JSON responses.

@@ -6,7 +6,7 @@ import (
 	"math/bits"
 	"unsafe"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Hand-written protobuf decoding of items and watch frames (trivet.proto). The generated code allocates a

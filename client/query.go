@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Query selects documents by an index. Results are sorted by the indexed fields, then by key. The

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A queue consists of ordinary keys, which the state machine maintains:

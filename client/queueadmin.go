@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // QueueStats counts the jobs of a queue by state, at one revision.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // bulkJobs is the maximum number of jobs per transaction of a bulk change. The transactions run one at a time,

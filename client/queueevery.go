@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The key schedules/QUEUE holds the start of the last period that was enqueued, in Unix milliseconds. It

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Below feature level 7, Take claims jobs with transactions and waits with a watch. All workers

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Job is a job received from a Queue. Every job must be ended with Done, OpDone or one

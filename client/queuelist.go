@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // JobState is the state of a job.

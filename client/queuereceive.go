@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A receive first claims jobs with a batched write, which is cheap for busy workers and survives a

@@ -11,7 +11,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )
 

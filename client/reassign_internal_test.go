@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client/internal/failover"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // movingWrite is a put that was marked as sent for a request that did not go out, and whose session is full.

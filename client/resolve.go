@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // ticket identifies a write whose outcome is unknown, for Resolve. It is attached to the write's *Error.

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unsafe"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 var errMalformedResults = errors.New("malformed batch response")

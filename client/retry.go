@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

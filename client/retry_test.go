@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // script is a Transport for virtual time, in which one function responds for all members.

@@ -20,9 +20,9 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/certs"
 	"trivet/internal/testports"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 	"trivet/trivettest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Sessions

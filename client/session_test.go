@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 var errCut = errors.New("the connection was cut")

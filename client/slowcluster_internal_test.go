@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client/internal/failover"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // These tests check that failover does no harm when no member is better than another.

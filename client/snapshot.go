@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

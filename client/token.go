@@ -12,7 +12,7 @@ import (
 
 	"trivet/client/internal/apitoken"
 	"trivet/internal/adminjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Token describes an API token at the time it was read. It does not include the secret.

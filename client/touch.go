@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TouchResult is the result of a touch.

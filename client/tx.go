@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Tx records the reads and writes of the function passed to [Client.Update]. It must not be used

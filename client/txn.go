@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Txn builds a transaction:

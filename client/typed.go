@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // View provides typed access to the JSON documents under a key prefix. Create one with [JSON]. It

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // defaultOnceTTL equals the time for which the cluster retains an idempotency key.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )
 

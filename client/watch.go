@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // WatchFrame is an element of a watch stream. Most callers only need Events.

@@ -15,7 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // watchScript serves each watch connection a list of frames and then closes it. A final "hang" stalls instead,

@@ -8,7 +8,7 @@ import (
 	"math"
 	"sync"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A watch stream is a sequence of length-prefixed protobuf frames.

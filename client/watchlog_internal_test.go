@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // logNode behaves like a cluster for watches. It has a log of changes that any number of streams

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"trivet/client/internal/failover"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

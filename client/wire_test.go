@@ -3,7 +3,7 @@ package client_test
 import (
 	"encoding/binary"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Protobuf responses for tests that imitate a member.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // write executes one operation outside a transaction. name describes it in errors.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
-	"trivet/trivetpb"
 )
 
 // Server limits. Members that run the first release enforce a lower maximum TTL, of one day.

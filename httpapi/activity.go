@@ -11,8 +11,8 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // GET /v1/activity shows recent load without a monitoring system. Each member keeps ten minutes of two-second

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
+	"trivet/internal/ui"
 	"trivet/raftnode"
-	"trivet/trivetpb"
-	"trivet/ui"
 )
 
 func buckets(at int, n uint64) []uint64 {

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // activityDocument is the response to GET /v1/activity. Every series is parallel to T, with null for a missing

@@ -8,7 +8,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // advance serves POST /v1/advance, which jumps the revision ahead and compacts all history.

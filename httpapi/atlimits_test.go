@@ -19,8 +19,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/fair"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits sends the largest documented requests of every route to a member with the

@@ -9,7 +9,7 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/gate"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // isAudited reports whether the call is administrative.

@@ -15,8 +15,8 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // dataPaths are the resources whose writes are not administrative.

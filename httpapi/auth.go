@@ -10,9 +10,9 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/internal/tlsconn"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Authentication and authorization

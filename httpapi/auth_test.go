@@ -17,9 +17,9 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // withToken adds an API token to the node's state, and returns it as a header.

@@ -13,8 +13,8 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 func TestBatchReturnsOneResultPerOperation(t *testing.T) {

@@ -3,8 +3,8 @@ package httpapi
 import (
 	"unsafe"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // batchGets executes the reads of a batch that reads only single keys. It fetches them in groups while the

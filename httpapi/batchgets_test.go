@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func getOps(keys ...string) (ops []*trivetpb.Op) {

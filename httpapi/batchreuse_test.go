@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi/internal/media"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Sequential and concurrent batches reuse pooled memory without corrupting each other's results or writes.

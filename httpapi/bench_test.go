@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // discard is a ResponseWriter that costs nothing but its header map.

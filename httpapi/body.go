@@ -11,7 +11,7 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/bufpool"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // checkBody rejects requests whose body would be silently truncated.

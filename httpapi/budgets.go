@@ -5,8 +5,8 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/fair"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // budgets are the server's bounded resources, charged to token names. A request waits for the budgets results

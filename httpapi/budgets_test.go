@@ -15,8 +15,8 @@ import (
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // sharedDoor is a secured server in virtual time, with the Authorization headers of two names.

@@ -11,8 +11,8 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/cpushare"
 	"trivet/internal/fair"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // call is the state of one request and its response. It belongs to the goroutine that serves the request. Its

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestCallStructFitsThe1024ByteAllocatorSizeClass(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/testports"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // member is a real member with its HTTP server.

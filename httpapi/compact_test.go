@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestCompactDiscardsOlderHistoryAndRejectsInvalidRevisions(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // CertificateSource provides a server certificate that may be replaced at any time.

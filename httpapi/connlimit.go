@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A member that turns connections away fails /readyz, so that a load balancer sends them elsewhere. It does so only

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // dataServer is a server at the newest level. Its exchanges are checked against the OpenAPI document.

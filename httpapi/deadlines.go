@@ -2,8 +2,8 @@ package httpapi
 
 import (
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // awaitExpiry waits until the overdue keys that op could see are deleted. It must be called after awaitRead.

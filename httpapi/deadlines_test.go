@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 const testDeadline, testDeadlineMS = "2030-01-01T00:00:00Z", 1_893_456_000_000

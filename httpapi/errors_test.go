@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // Every problem from the node or the store keeps its documented status and its outcome, on every kind of call.

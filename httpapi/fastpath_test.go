@@ -15,8 +15,8 @@ import (
 
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // fast returns the number of connections on the fast path.

@@ -14,8 +14,8 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A batch has the same results in JSON and in protobuf, whichever format the response uses.

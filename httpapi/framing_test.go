@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A proxy may have used the Content-Length of a chunked request. Bytes that it considers part of the body must

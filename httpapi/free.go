@@ -7,9 +7,9 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // freed is the response of POST /v1/free.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestFreeEndpointReleasesSessionsAndLeasesByTokenNameInBatches(t *testing.T) {

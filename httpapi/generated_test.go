@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // No request may cause an internal error or a panic. The requests follow the OpenAPI document, except that some

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Protection against DNS rebinding. Any web site can make its own name resolve to this member's address. The

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/httpapi/internal/listen"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // http2Client returns a cleartext HTTP/2 client with the given stream window.

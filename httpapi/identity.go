@@ -2,8 +2,8 @@ package httpapi
 
 import (
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // parseIdentityAndGuards parses the identity and the guards of a write. The caller relies on both,

@@ -9,9 +9,9 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // createIndex serves PUT /v1/indexes/{index}.

@@ -10,7 +10,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

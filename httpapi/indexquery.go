@@ -7,8 +7,8 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // queryIndex serves POST /v1/indexes/{index}/query. Like a read-only transaction, it ignores the

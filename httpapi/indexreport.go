@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The default and maximum length of each list in an index report.

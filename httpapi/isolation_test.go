@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 func TestLongPollsEndOnAnIsolatedMember(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // jobPageBytes is the total size of payloads at which a page of jobs ends, even before its limit.

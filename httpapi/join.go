@@ -10,8 +10,8 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // Authority signs the certificates of new members with the cluster's CA key, which only voters

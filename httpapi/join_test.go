@@ -11,7 +11,7 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/certs"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // dirAuthority implements Authority with a member's certificate directory.

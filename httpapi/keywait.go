@@ -8,8 +8,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // awaitKey implements the long poll of GET with wait_revision. It waits until the key differs from its state at

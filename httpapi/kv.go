@@ -8,8 +8,8 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // getKey serves GET and HEAD /v1/kv/{key}. It responds with the raw value, or with the item as JSON; see

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"fmt"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // While a member hangs, the kernel keeps receiving requests for it. Their clients time out, retry elsewhere and

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/listen"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // hangingNode stops requests with a token before they are checked, for as long as hang is locked.

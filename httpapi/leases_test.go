@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Lease, lock and session requests map to these commands and responses, including their identity and guards.

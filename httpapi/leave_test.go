@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A leaving member still serves all requests, reports that to load balancers, and closes connections only right

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // gatedNode is a node whose reads block until the test releases them.

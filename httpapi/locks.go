@@ -7,7 +7,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // shownWaiters is the maximum number of waiters that GET lists.

@@ -12,8 +12,8 @@ import (
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // Waiting for a lock

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // waiting is a lock request that is waiting in the queue.

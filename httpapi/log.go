@@ -11,8 +11,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // applyLog applies the entries of a response to a store, and returns the header and the index after the last

@@ -7,8 +7,8 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/fair"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A response needs two kinds of memory, and reserves them before they are allocated:

@@ -19,7 +19,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestAWatchSendsTheSameFramesWhenTheResponseBudgetIsExhausted(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"trivet/httpapi/internal/nodemetrics"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // metrics holds a member's Prometheus metrics. docs/metrics.md lists every metric, and a test keeps that list

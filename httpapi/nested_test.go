@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // nested returns a txn at the given depth, with the operations in its then branch.

@@ -20,9 +20,9 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/internal/bufpool"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestMain(m *testing.M) {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/media"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // openAPIDocument describes every resource. A test compares it with Server.resources.

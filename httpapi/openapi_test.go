@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The document and the routes name the same paths, methods and parameters.

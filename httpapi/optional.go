@@ -5,8 +5,8 @@ import (
 	"io"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // These are the optional methods of a Node. Adding them to the Node interface would break other

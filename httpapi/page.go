@@ -5,8 +5,8 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
-	"trivet/ui"
+	"trivet/internal/trivetpb"
+	"trivet/internal/ui"
 )
 
 // uiPrefix is the path prefix of the web UI.

@@ -10,8 +10,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // instanceLeft is the state of an instance that has drained and then left the pool.

@@ -7,8 +7,8 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A follower is a consumer of a pool's state, such as a load balancer. It reports its applied revision in a key

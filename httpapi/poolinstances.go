@@ -8,8 +8,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // putInstance serves PUT /v1/pools/{pool}/instances/{id}. Without an instance token, the request adds the

@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // poolsPrefix comes before a pool's name in a path.

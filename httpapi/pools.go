@@ -11,9 +11,9 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // putPool serves PUT /v1/pools/{pool}, which creates a pool or changes its settings.

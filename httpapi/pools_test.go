@@ -14,9 +14,9 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // withPools raises the node to the feature level of pools.

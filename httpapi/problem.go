@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"trivet/httpapi/internal/encode"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // retryAfter is the Retry-After of 429 and 503, in seconds. It is the smallest positive value, because

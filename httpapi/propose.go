@@ -8,8 +8,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // propose commits and applies commands on the caller's behalf, and returns one result for each. It first

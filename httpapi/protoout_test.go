@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // protoFrame reads a frame of a watch in protobuf, by the generated code.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // receiveOne receives a job from the queue q, and returns its path and its receipt as a JSON field.

@@ -4,7 +4,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // getRange serves GET /v1/kv: one page, or the whole range as a stream.

@@ -17,9 +17,9 @@ import (
 	"pgregory.net/rapid"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // page is a page of a range as callers read it.

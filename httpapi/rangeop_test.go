@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestRangeOpSupportsSortingRevisionFiltersAndPastRevisions(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // setFreshness sets Trivet-Consistency and Trivet-Staleness. It must follow the read, because the staleness is

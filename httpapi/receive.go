@@ -7,7 +7,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // receive serves POST /v1/queues/{queue}/receive. The request's timeout is in addition to its wait.

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // recordingNode records proposals without applying them. The test sets the results; the default is success.

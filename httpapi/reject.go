@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"trivet/httpapi/internal/listen"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // reject responds with a problem.

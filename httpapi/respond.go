@@ -12,7 +12,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/media"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // impairedConnLife is the age from which an impaired member closes a connection after a response. Younger

@@ -22,9 +22,9 @@ import (
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
 	"trivet/internal/memlimit"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Restoring a snapshot.

@@ -17,9 +17,9 @@ import (
 
 	"trivet/httpapi/internal/request"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // uploads is a node that reassembles the chunks of uploads.

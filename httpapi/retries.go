@@ -4,9 +4,9 @@ import (
 	"bytes"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // proposeFirst proposes the first or only command of a request.

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // handovers is a server with a pool of one partition, and a held lock.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gorilla/mux"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // waitParam is the query parameter that turns a short request into a long poll.

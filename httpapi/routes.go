@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // handler serves a call. It either writes the response, or writes nothing and returns a problem.

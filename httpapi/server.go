@@ -17,9 +17,9 @@ import (
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Node is what a Server needs of a member. *raftnode.Node implements it.

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A write of a session is applied once however often it is sent.

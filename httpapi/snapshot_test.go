@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // noise returns incompressible data.

@@ -7,8 +7,8 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // streamRange writes the range as NDJSON: one item on each line, and a common prefix as {"prefix":…}. All lines

@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TokenCache supplies the tokens that a member knew before it restarted. A member applies its log only once it

@@ -3,9 +3,9 @@ package httpapi
 import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // txn serves POST /v1/txn. A txn that only reads does not go through the log: it is served from one view, as

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 func TestTxnRequestScenarios(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // watch serves GET /v1/watch. The stream normally lasts until the caller disconnects or, with follow=false,

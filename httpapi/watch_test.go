@@ -17,8 +17,8 @@ import (
 
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // watchReader reads a watch over a real connection.

@@ -19,7 +19,7 @@ import (
 
 	"trivet/httpapi/internal/encode"
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // These tests cover how watches end: when the server or the member stops, and when a client does not read.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Unread watches use bounded memory: the shared frames, and a part of the history each.

@@ -14,9 +14,9 @@ import (
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // watchStream writes the frames of one watch. It runs in net/http's goroutine for the request. An idle watch

@@ -17,7 +17,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestNDJSONAndSSEWatchesEndOnAnIsolatedMember(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The API layer (httpapi) records samples of a member's activity. The Node only relays them between members, so

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // Peer admission

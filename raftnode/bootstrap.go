@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // bootstrapper determines a new cluster's initial configuration. The initial members must agree on it without

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A model of the initial members' agreement (bootstrapper), with arbitrary delays, crashes and wiped

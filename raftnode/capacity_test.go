@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestSimAutomaticQuotaFitsTheMemoryOfAQuorumOfVoters(t *testing.T) {

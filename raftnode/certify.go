@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // ErrNotCertified is wrapped by the error of Certify if no member signed the request.

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/statecheck"
-	"trivet/trivetpb"
 )
 
 // Members whose state diverges through a fault that no checksum detects.

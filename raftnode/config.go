@@ -11,12 +11,12 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Config configures a member. Zero values select the documented defaults.

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // contacts holds the time of the last contact with each member, and the URLs and version that it last reported.

@@ -19,9 +19,9 @@ import (
 
 	"trivet/internal/longtest"
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/disk"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // smallDisk is a single member on its own file system.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // A member whose log write hangs stops, so that the cluster continues without it. But storage that all members

@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Rare interleavings that could make members diverge, apply a write twice, or report a wrong outcome. These

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 func addOne(key string) *trivetpb.Command {

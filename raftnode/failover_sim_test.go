@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // atOnce is far below any timeout. It allows for an election, the term-start entry and a second round of

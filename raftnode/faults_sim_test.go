@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/readindex"
-	"trivet/trivetpb"
 )
 
 // Known hazards of hashicorp/raft, each in a scenario that would expose it.

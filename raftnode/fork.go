@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // After a rollback that nobody witnessed, a leader may lack entries that a returning member knows to

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // maxForwardWait is the timeout of a forwarded batch, in case the leader neither responds nor is replaced.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // proposeOnFullDisks refuses restore chunks and commands that store values (storesValue), and proposes the

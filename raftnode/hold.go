@@ -3,7 +3,7 @@ package raftnode
 import (
 	"context"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Client requests are held while the member does not know whether it may serve them: while it is paused

@@ -8,9 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // introductions caches a configuration that peers have reported and this member's log may lack. It is used only

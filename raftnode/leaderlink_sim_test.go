@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // The sender's close waits behind the packets that are lost, so the receiver's end stays open.

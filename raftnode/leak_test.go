@@ -16,7 +16,7 @@ import (
 
 	"trivet/internal/longtest"
 	"trivet/internal/testports"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // openFiles returns the files that the process has open.

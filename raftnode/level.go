@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/readindex"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Feature levels

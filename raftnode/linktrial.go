@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/health"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // runTrials runs the link trials that package health requests, at most one per tick, until the member stops. A

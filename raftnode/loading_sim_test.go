@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 var errLoadFault = errors.New("injected between the drop and the load")

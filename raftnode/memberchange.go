@@ -13,11 +13,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/readindex"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Membership changes on the leader

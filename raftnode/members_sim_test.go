@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // Members that join, move and change roles, in virtual time.

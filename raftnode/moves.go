@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A caller that announces an address other than its configured one has either moved, or is a clone of a running

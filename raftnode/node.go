@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/failover"
@@ -24,7 +25,6 @@ import (
 	"trivet/raftnode/internal/transport"
 	"trivet/raftnode/internal/wallclock"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Node is one member of a cluster. It is safe for concurrent use. Open lists its background

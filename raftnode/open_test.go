@@ -20,8 +20,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"trivet/internal/testports"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/snapshotdir"
-	"trivet/trivetpb"
 )
 
 // alone returns the configuration of a single-member cluster on a real disk.

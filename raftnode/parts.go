@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/failover"
@@ -14,7 +15,6 @@ import (
 	"trivet/raftnode/internal/readindex"
 	"trivet/raftnode/internal/statecheck"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // openParts creates the parts that raft and the log call back into. The parts do not use raft until they are

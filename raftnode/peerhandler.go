@@ -3,8 +3,8 @@ package raftnode
 import (
 	"context"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // peerHandler routes the requests of the peer port to the code that serves them.

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // probePeers makes a handshake with each member at its configured address, and yields the responses as

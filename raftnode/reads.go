@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Consistency specifies how fresh a read must be (docs/reference/http-keys.md).

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/testports"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func put(key, value string) *trivetpb.Command {

@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Recovery describes the effect of Recover on a data directory.

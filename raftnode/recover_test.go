@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/snapshotdir"
-	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"

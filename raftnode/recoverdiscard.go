@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Discarded describes the log entries that RecoverOptions.StopBefore leaves out.

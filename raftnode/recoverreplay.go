@@ -9,8 +9,8 @@ import (
 
 	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // newOfflineStore returns a store for replaying a log. Like a running member's store, it drops a large state

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Removed members, and members that must be removed because they lost their data directory, in virtual time.

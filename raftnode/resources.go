@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"runtime/metrics"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Sizing configures the limits that follow memory and disk space; see docs/sizing.md. The leader's

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
 	"trivet/raftnode/internal/groupcommit"
-	"trivet/trivetpb"
 )
 
 // RestoreRoom is the memory and disk space that the members had before a restore. The zero value allows any

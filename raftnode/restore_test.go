@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {

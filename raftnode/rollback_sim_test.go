@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // copyDisk returns a function that stops the member and puts back the disk as it is now.

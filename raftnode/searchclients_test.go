@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // holdLeases renews one lease after another, often at the last moment. A lease may not expire within its TTL from when the

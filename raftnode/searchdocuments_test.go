@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // largeDocumentBytes exceeds the size above which an index remembers a document's values instead of parsing it again.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // ledger checks each entry of one cluster as its members apply it. A leader applies an entry at the virtual instant of

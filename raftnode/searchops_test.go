@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/certs"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // An operation prepares the cluster, calls begin, and runs until it ends or ctx is done. The fault may make it fail.

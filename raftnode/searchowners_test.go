@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // ownersPool has a single partition.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // process is one run of a member, from its start to its crash. The search observes and blocks the member through it.

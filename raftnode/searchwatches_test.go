@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // mirror is a client's copy of a range, which it keeps current with one watch after another.

@@ -23,11 +23,11 @@ import (
 
 	"trivet/internal/certs"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // testCerts makes certificates for members, each once.

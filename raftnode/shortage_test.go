@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // simDisks holds the used MiB of each member's disk of 1 GiB.

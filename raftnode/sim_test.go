@@ -22,11 +22,11 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // sim is a cluster in virtual time (testing/synctest): real Nodes and hashicorp/raft, on an in-memory network

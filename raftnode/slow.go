@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"trivet/internal/cputime"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/health"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // This file feeds measurements to package health, and makes a slow leader transfer leadership. The health

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"

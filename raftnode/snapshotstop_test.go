@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/diskguard"
-	"trivet/trivetpb"
 )
 
 // A graceful stop takes a snapshot if a sixteenth of SnapshotBytes was applied since the last one, and

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // A duplicate is another running cluster with the same origin (clusterid.go), usually because a wiped initial

@@ -7,10 +7,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
-	"trivet/trivetpb"
 )
 
 // Stats holds a member's metrics. Counters start at zero when the member starts; other fields are

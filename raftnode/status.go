@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // Status describes one member.

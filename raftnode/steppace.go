@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Background work (store/background.go) is proposed in steps, one log entry each. On an idle cluster it runs at

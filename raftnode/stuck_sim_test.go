@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // loopStalls blocks the loops of members.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"

@@ -1,8 +1,8 @@
 package raftnode
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // The verdict on an accusation (accusations.go) depends only on one round of probes. This file implements the

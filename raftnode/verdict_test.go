@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // In these tests, n1 is accused. Its configuration has the voters n1 to n3 and the replica n4, and lacks n9.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // introduceVoter signs an introduction (raftconf/introduction.go) for a replica in the committed configuration

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestKeyExpiresOnTimeDespiteTheLeadersWrongWallClock(t *testing.T) {

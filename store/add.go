@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // add adds op.Delta to the decimal number stored at a key. A missing key counts as 0. An existing key keeps its

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // Limits of API tokens. Apply enforces them, so they must never change.

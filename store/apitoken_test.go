@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // tokenHash is the hash of the n-th token of a test.

@@ -2,9 +2,9 @@ package store
 
 import (
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/datetree"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // A key's newest version names its lease, and each lease has the set of its keys. Once a state is loaded, only

@@ -4,8 +4,8 @@ import (
 	"io"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // backupBounds limits the decoded size of a backup. The file size is no guide: 100 KB can decompress to

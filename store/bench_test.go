@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"testing"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // benchKey returns the i-th key, of 32 bytes.

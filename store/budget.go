@@ -1,8 +1,8 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // MaxWalkedKeys is the maximum number of keys that one command may visit, which bounds how long it

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // walkedBy applies a valid operation, and returns how many keys it visited. The store must not be used

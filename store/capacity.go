@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"trivet/internal/sizing"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Capacity holds the limits that the leader derives from the voters' memory and disks. The limits persist

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestCapacityLimitsDataAndHistory(t *testing.T) {

@@ -3,9 +3,9 @@ package store
 import (
 	"cmp"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // Fixed limits. Those that Apply enforces are part of the state machine and must never change.

@@ -1,8 +1,8 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // CheckCommand is like Check for a whole client command. It rejects Marker and Expire, which only

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // everyCommand returns one command of each kind, as a client may send it, and the two that only

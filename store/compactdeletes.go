@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // maxCompactDeleteBytes limits the total size of the keys in a compactDeletes, because they are stored in the

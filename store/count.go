@@ -3,8 +3,8 @@ package store
 import (
 	"sort"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // countWalk is the number of keys counted one by one before switching to ranks, which cost about as much as

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // dataModel is a naive model of counters, documents, queues and indexes. It has documents u/0 to u/9,

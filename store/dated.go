@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/datetree"
-	"trivet/trivetpb"
 )
 
 // A dated lease ends at a Unix time instead of after a TTL. It implements expires_at and run_at. The time comes

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func datedPut(key, value string, unixMS uint64) *trivetpb.Op {

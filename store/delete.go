@@ -1,8 +1,8 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // delete deletes a key, or a range in key order. Deleting a missing key succeeds and changes nothing.

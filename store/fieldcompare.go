@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const timeOrNullFeature = "comparisons of times and is_null"

@@ -3,8 +3,8 @@ package store
 import (
 	"cmp"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // Below LevelMeter, each kind of work had a limit of its own. Members must still apply such entries as

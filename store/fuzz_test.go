@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // FuzzRestore: no input makes Restore panic, and only a complete snapshot replaces the state. The

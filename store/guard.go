@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // MaxGuards is the maximum number of guards in a command. Apply enforces it, so it must never

@@ -3,7 +3,7 @@ package store
 import (
 	"iter"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Releases yields the commands that free what a token name holds: its sessions and, if leases is set, also its

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // While a cluster is being secured, the same client has a token at some members and none at others.

@@ -3,7 +3,7 @@ package store
 import (
 	"math/bits"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // idBits keeps IDs small enough for every JSON parser to represent exactly.

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"trivet/internal/jsondoc"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // Limits of indexes. Apply enforces them, so they must never change.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/jsondoc"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 func indexSpec(name, prefix string, unique bool, fields ...string) *trivetpb.IndexSpec {

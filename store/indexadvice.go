@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // This file explains to readers that an index was declared with the wrong type. Apply uses none of these texts,

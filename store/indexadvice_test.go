@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestReportOfAnIndexWithTheWrongTypeNamesTheFix(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const benchOrders = 300_000

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // The first step of a build indexes at most buildStepKeys live keys and, unless its first key alone is larger,

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IndexEntries returns a function that lists the entries that a document has in an index, whose spec must be valid.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // article is a document in which nil is missing or null. The indexes default Rank to 2.

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"trivet/internal/jsondoc"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // Limits of a query with In, which merges a range for each value.

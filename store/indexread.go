@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IndexInfo describes an index.

@@ -10,7 +10,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IndexReport lists the documents that an index omits or cannot accept. The counts are complete even

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The digests come from release 0.5, which parses both versions of every patched document and looks up every

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // Removing a document's index entries costs many times as much as deleting its key. From LevelMeter, a

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func quotaWithIndexes(prefix string, limit uint64, indexes bool) *trivetpb.Command {

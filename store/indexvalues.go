@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // indexDefinition maps documents to the values of their entries. It is immutable.

@@ -4,8 +4,8 @@ import (
 	"unsafe"
 
 	"trivet/internal/prefix"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // ItemOverheadBytes is the per-item overhead counted by Stats.Bytes and the quota. It exceeds the

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The memory overhead of an idempotency key. These are part of the state machine and must never change.

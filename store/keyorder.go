@@ -1,8 +1,8 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // keyOrder checks that a snapshot's versions are sorted, and that each is a valid successor of the previous

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // BenchmarkLargestCommands reports how long the largest command of each kind blocks other writes, in a store of

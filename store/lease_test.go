@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 func lastChange(s *Store) *keyindex.Version {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // withExpiredDeadLetter returns a store in which a job's payload has expired before the TTL of its error.

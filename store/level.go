@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Feature levels version the behavior of the state machine. During an upgrade, members run different

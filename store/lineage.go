@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A restored or recovered state does not know how far its original cluster got afterwards, nor

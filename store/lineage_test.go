@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // IDs and tokens issued after a recovery differ from all issued before it or after an earlier recovery.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"trivet/internal/sizing"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A snapshot install or a restore replaces a large state in three steps, so that memory never holds two:

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // memorySpool is a SpoolFile whose writes fail beyond its room, unless that is 0.

@@ -3,7 +3,7 @@ package store
 import (
 	"unicode/utf8"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Limits of locks. Apply enforces them, so they must never change.

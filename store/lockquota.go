@@ -2,7 +2,7 @@ package store
 
 import (
 	"trivet/internal/sizing"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // From levelShares on, locks have their own quota, because a million of them can take over 2 GB. It is separate

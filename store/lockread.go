@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // LockHolder describes a lock's holder or a waiter.

@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // marker applies a leader's marker: its seed and, if it has settings, those settings and the cluster's
 // identity. It creates a revision only after a recovery (adoptCluster). The marker's term is not part of the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // BenchmarkMillion measures the store's design targets on a million keys of 32 + 256 bytes, accessed at random:

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Generators. There are few keys, so that commands affect each other.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func namedRule(kind access.Kind, name string, exact bool) *trivetpb.AccessRule {

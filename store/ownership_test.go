@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The store keeps no memory of an entry's operations: that memory is overwritten right after Apply,

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"trivet/internal/jsondoc"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Limits of documents. Apply enforces them, so they must never change.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/partitions"
-	"trivet/trivetpb"
 )
 
 // A pool consists of the instances of one service, each with its own lease, and a fixed number of partitions,

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Names, IDs, addresses and zones may contain only ASCII letters, digits and this punctuation, so that they

@@ -7,8 +7,8 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/jsondoc"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // Read permission on a pool lets a caller report its progress under pools/NAME/followers/. From levelFair on,

@@ -1,8 +1,8 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // A hold keeps an instance ID drained across restarts: an instance that joins under it starts

@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // poolJoin adds an instance, or renews the one with the given token.
 //

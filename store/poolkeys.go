@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/partitions"
-	"trivet/trivetpb"
 )
 
 // The state of a pool is also in ordinary keys, which can be read, watched, cached and looked up in the past

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TestPoolInvariantsUnderRandomHistories runs random histories on two stores, with instances that join, drain, die

@@ -1,9 +1,9 @@
 package store
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/partitions"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // writePools writes each pool, followed by its instances, the oldest first.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // These constants are part of the state machine and must never change.

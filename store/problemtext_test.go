@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Below levelDetailUncounted, the length of a problem's text affects the state hash. So the texts of the first

@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // put writes a key. Unless the operation keeps the lease, it replaces that with the named lease, a new per-key
 // lease, or none.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func enqueueOp(queue, value string, delayMS uint64) *trivetpb.Op {

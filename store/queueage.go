@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // readyTimes maps the revisions at which queues changed to Unix times, which gives the age of a ready job.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // At most one job of a group, its holder, is ready, in flight or waiting for a retry. The group's other jobs

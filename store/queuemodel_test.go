@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // queueModel extends dataModel's queue to LevelGroups and LevelQueueControl. It scans a list of jobs in commit order.

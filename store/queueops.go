@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // Limits of queue operations. Apply enforces them, so they must never change.

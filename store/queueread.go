@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // JobState is the state of a job, as the HTTP API names it.

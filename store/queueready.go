@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // readyJobs orders the ready jobs of a queue. The zero value is empty.
 type readyJobs struct {

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The settings of a queue are keys too. A setting with an invalid value has no effect.

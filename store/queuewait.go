@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Limits of waiting for jobs. They are local to a member.

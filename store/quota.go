@@ -3,7 +3,7 @@ package store
 import (
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TTLOverheadBytes is what the quota charges for each key with a TTL beyond the first MaxLeases. That many were

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"slices"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // PlainRange reports whether the range uses no level 6 feature: it reads the current revision in ascending key

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // explorer generates commands of every kind for a store's current state. Unlike a well-behaved client, it aims

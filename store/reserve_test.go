@@ -10,7 +10,7 @@ import (
 
 	"trivet/internal/longtest"
 	"trivet/internal/sizing"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // itemKind makes items of one kind. An item may take several operations.

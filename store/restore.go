@@ -12,9 +12,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // SnapshotInfo describes a verified snapshot file.

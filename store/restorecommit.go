@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // prepared is a staged upload, decoded before the entry with its RestoreCommit is applied.

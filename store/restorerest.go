@@ -5,8 +5,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/validate"
-	"trivet/trivetpb"
 )
 
 // section identifies a kind of record. Sections must appear in this order.

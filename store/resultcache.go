@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sort"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // resultCache holds a session's cached results, indexed by seq, in pages. Seqs usually arrive and are

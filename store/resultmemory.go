@@ -3,7 +3,7 @@ package store
 import (
 	"runtime"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // resultItemMemory is the memory that an item of a result takes while it is found and sent. Its key and

@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // resultMemory holds the results of one entry. Only the proposing member needs them; the others recycle the
 // memory for the next entry (Reuse). That saves a third of the allocations of a put, and half of those of a

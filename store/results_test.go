@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Reuse recycles results for later entries, so those cached for a session or an idempotency key must not share

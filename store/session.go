@@ -3,7 +3,7 @@ package store
 import (
 	"strconv"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Limits of sessions. Apply enforces them, so they must never change.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // BenchmarkPutInSession is BenchmarkApplyPut as members write: every put is in the member's session, seqs

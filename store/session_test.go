@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func opened(t testing.TB, s *Store, ttlMS uint64, node bool) uint64 {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"trivet/internal/fair"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // resource is a bounded part of the state that is charged to token names.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The tokens of teams.

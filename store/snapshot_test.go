@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/longtest"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func snapshotOf(t testing.TB, s *Store) *bytes.Buffer {

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/partitions"
-	"trivet/trivetpb"
 )
 
 // TestSnapshotHoldsEveryField: a new field in the state, or in anything in it, must be listed here

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // writeLeases writes the leases. They precede the versions, so that a reader can attach keys in one pass.

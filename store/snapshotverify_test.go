@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/cputime"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestWriteVerifiedRejectsCorruptAndTruncatedSnapshots(t *testing.T) {

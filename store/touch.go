@@ -3,7 +3,7 @@ package store
 import (
 	"cmp"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // touch restarts, replaces or adds a key's TTL, and stores the key's item in result.

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"fmt"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // txn evaluates the comparisons, and then executes one branch. If an operation fails, the txn fails with its

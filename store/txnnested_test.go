@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TestStoreMatchesTheModelUnderRandomOperations covers the behavior of nested txns. These tests cover their limits.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Limits of uploads. Apply enforces them, so they must never change.

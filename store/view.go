@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
 )
 
 // View is an immutable view of the store at one revision. It is created in O(1) by copy-on-write, and its reads

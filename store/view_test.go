@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // TestAnIteratorDoesNotHoldUpTheWriter would hang if a range held a lock.

@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // Watcher iterates over the changes to a key range. It returns each revision that changed the range exactly
 // once, in order, until it fails.

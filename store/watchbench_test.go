@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // BenchmarkPutBesideWatchers applies entries of 16 puts while other keys in between are watched.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // watches is the registry of watchers, grouped by range, with the frames of the latest changes.

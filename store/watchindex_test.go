@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func newTestGroup(keys *trivetpb.KeyRange) *watchGroup {

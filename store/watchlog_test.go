@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // changeLog records every change of a store. Watchers must return exactly those.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func TestWatchersThatCatchUpShareTheEventsOfALargeRevision(t *testing.T) {

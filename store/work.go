@@ -1,6 +1,6 @@
 package store
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // Work is the one measure of the time that an entry takes to apply. A unit is one visited key, about 50 ns,
 // which is also about as long as replaying one byte of small puts. It is charged where keys are written,

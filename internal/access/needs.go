@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"trivet/internal/prefix"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // This file maps operations to permissions: Command for log entries, Op for operations on keys, and checks such

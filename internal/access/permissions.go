@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Permissions describes what a token allows, for people: "admin", "metrics", "join", and one element for each rule, such

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"trivet/internal/prefix"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Shorter names for the schema's rule kinds and rights.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // short holds all names of up to two bytes from a small alphabet, for prefixes and range bounds. names holds

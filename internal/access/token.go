@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Token is an immutable API token, prepared for permission checks.

@@ -28,10 +28,10 @@ var impure = []string{"net", "net/http", "os", "time", "math/rand", "math/rand/v
 var server = []string{"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"}
 
 var layers = map[string]layer{
-	"schema": {dirs: []string{"trivetpb"}},
+	"schema": {dirs: []string{"internal/trivetpb"}},
 	// Its results are part of the state, so they must not change with Go's version.
 	"jsondoc": {dirs: []string{"internal/jsondoc"}, never: append([]string{"encoding/json", "unicode"}, impure...)},
-	"shared":  {dirs: []string{"internal", "ui"}, uses: []string{"schema", "jsondoc"}, never: server},
+	"shared":  {dirs: []string{"internal"}, uses: []string{"schema", "jsondoc"}, never: server},
 	// The shape of a treap is random, but no result depends on it.
 	"datetree": {dirs: []string{"store/internal/datetree"}, never: []string{"net", "os", "time"}},
 	"store":    {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "datetree"}, never: impure},
@@ -50,7 +50,7 @@ var layers = map[string]layer{
 	"member": {dirs: []string{"raftnode"}, uses: []string{"schema", "shared", "store", "replication", "parts"}, never: []string{"net/http"}},
 
 	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
-	"apis":       {dirs: []string{"httpapi", "etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
+	"apis":       {dirs: []string{"httpapi", "internal/etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
 	"binary":     {dirs: []string{"cmd"}, uses: []string{"schema", "jsondoc", "shared", "store", "client", "member", "apis"}},
 	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis", "ports"}},
 
@@ -128,7 +128,7 @@ func TestLayerRulesRejectForbiddenImports(t *testing.T) {
 		"trivet/store/internal/keyindex":     "time",
 		"trivet/raftnode/internal/wal":       "trivet/raftnode/internal/readindex",
 		"trivet/raftnode/internal/readindex": "trivet/raftnode/internal/failover",
-		"trivet/etcdapi":                     "trivet/httpapi",
+		"trivet/internal/etcdapi":            "trivet/httpapi",
 		"trivet/examples/shop":               "trivet/internal/units",
 	} {
 		require.Error(t, checkImport(pkg, imported), "%s imports %s", pkg, imported)

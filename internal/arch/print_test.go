@@ -20,7 +20,7 @@ func TestServerPackagesDoNotPrintToStandardStreamsOrExit(t *testing.T) {
 		"os":  func(name string) bool { return name == "Stdout" || name == "Stderr" || name == "Exit" },
 	}
 	files := 0
-	for _, dir := range []string{"store", "raftnode", "httpapi", "trivetpb"} {
+	for _, dir := range []string{"store", "raftnode", "httpapi", "internal/trivetpb"} {
 		paths, err := filepath.Glob(filepath.Join("..", "..", dir, "*.go"))
 		require.NoError(t, err)
 		for _, path := range paths {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Looking up an unknown token costs a linearizable read. Beyond this rate, lookups wait for the next multiple

@@ -11,7 +11,7 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/prefix"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Deletions of key ranges are logged, so that an operator knows which revision of a backup to restore. Applications

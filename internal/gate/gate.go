@@ -10,9 +10,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"trivet/internal/cpushare"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Node is the part of a member that a Gate uses.

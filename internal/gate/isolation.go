@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // isolationCheckInterval is how often the leader is checked while requests wait.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const (

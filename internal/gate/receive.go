@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Receive takes jobs from a queue. If none is ready, it waits for one, and returns a result without jobs once

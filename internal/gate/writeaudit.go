@@ -9,9 +9,9 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // WriteAudit records one API's writes to the keys under some prefixes. It derives the records from the commands

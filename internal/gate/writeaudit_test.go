@@ -22,12 +22,12 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/etcdapi"
 	"trivet/httpapi"
+	"trivet/internal/etcdapi"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const (

@@ -23,7 +23,7 @@ func TestCitedPagesAreInstalledWhereMessagesSay(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 
 	cited, literal, found := regexp.MustCompile(`manual\.Page\("([^"]+)"\)`), regexp.MustCompile(`(?m)^[^/\n]*"[^"\n]*\bdocs/[\w/-]+\.md`), 0
-	for _, dir := range []string{"cmd/trivet", "etcdapi", "httpapi", "internal", "raftnode"} {
+	for _, dir := range []string{"cmd/trivet", "httpapi", "internal", "raftnode"} {
 		require.NoError(t, filepath.WalkDir("../../"+dir, func(path string, _ os.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

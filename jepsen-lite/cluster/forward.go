@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/trivetpb"
 	"trivet/jepsen-lite/nemesis"
-	"trivet/trivetpb"
 )
 
 // helloTimeout bounds the first bytes of a stream.

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/testports"
+	"trivet/internal/trivetpb"
 	"trivet/jepsen-lite/nemesis"
-	"trivet/trivetpb"
 )
 
 // member accepts one stream behind a forwarder, and reads the Hello.

@@ -8,8 +8,8 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/protoout"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // appendIndex appends an index's definition and state.

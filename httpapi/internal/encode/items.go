@@ -3,8 +3,8 @@ package encode
 import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // appendItem appends an item of the store as JSON. With noValues, it has the value's size instead.

@@ -5,9 +5,9 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // appendLeaseFields appends the fields of a lease. The number of its keys is named key_count, because the field

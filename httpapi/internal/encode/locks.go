@@ -2,8 +2,8 @@ package encode
 
 import (
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // appendHolder appends the holder of a lock.

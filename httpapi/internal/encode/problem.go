@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // AppendProblem appends the problem as JSON of RFC 9457. docs/reference/http-conventions.md lists the members

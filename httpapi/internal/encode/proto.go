@@ -4,8 +4,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/protoout"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Items, pages and watch frames are encoded to protobuf by hand, field by field: building messages first would

@@ -5,9 +5,9 @@ import (
 
 	"trivet/httpapi/internal/nodemetrics"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func appendQueueCounts(b []byte, info store.QueueInfo) []byte {

@@ -4,9 +4,9 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/protoout"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Page writes one page of a range in JSON.

@@ -6,7 +6,7 @@ import (
 
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // appendResults appends the results of several operations as a JSON array. Between two results, the

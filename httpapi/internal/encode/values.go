@@ -5,7 +5,7 @@ import (
 
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // ValueForm is how a JSON response represents values.

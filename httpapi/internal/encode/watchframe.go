@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // WatchForm is the encoding of a watch's frames, as a set of flags. formPrev includes the previous item in

@@ -7,7 +7,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Writer encodes a response of any size into a buffer that its output may send between two pieces.

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // sender is an Output that sends the buffer whenever it may, and fails once it has sent limit bytes.

@@ -2,7 +2,7 @@ package request
 
 import (
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 var advanceFields = []string{"at_least"}

@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The indexes in batchFields.

@@ -7,7 +7,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // form is the schema of a JSON body: its field names, the required fields, and the function that decodes a

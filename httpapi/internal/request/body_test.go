@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 func problemOf[T any](_ T, p *trivetpb.Problem) *trivetpb.Problem { return p }

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // cursor says where a page of a range ended, so that the next page can continue there. Callers get it as opaque

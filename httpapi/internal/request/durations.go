@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The state machine enforces these bounds. They are repeated here so that an error can name the

@@ -1,8 +1,8 @@
 package request
 
 import (
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // ReadParams are the query parameters that select how fresh a read must be. Freshness parses them.

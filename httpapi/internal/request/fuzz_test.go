@@ -18,9 +18,9 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Accepted input is valid for encoding/json, has the same strings there, and survives a round trip through

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // maxIdempotencyKey is the longest Idempotency-Key, in bytes.

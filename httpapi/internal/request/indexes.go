@@ -2,7 +2,7 @@ package request
 
 import (
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // indexDocumentBytes is the maximum size of an index definition. It leaves room for the longest allowed prefix.

@@ -5,8 +5,8 @@ import (
 	"math"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // indexQueryBytes is the maximum body size of an index query. It has room for store.MaxInValues values of 1

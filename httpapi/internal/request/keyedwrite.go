@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // KeyedWrite is a request with an idempotency key. One write can have several fingerprints, which must all stay

@@ -3,7 +3,7 @@ package request
 import (
 	"net/http"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Put parses the options of a put from the query and headers into put. The caller sets the key and value.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Request bodies for leases, locks and sessions have few fields, so they share one decoder. Each endpoint

@@ -2,8 +2,8 @@ package request
 
 import (
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // The indexes in memberFields.

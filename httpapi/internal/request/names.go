@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // CheckPoolMember validates the ID of a pool's instance or follower. The argument what names which of the two

@@ -4,8 +4,8 @@ import (
 	"bytes"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The fields that an operation in JSON may have. opForms says which kind of operation takes which

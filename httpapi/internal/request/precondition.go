@@ -8,7 +8,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Match is the value of an If-Match or If-None-Match header.

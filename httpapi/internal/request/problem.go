@@ -3,7 +3,7 @@ package request
 import (
 	"fmt"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Invalid returns a problem that says in one sentence what is wrong with the request.

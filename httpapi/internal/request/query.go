@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Query is a parsed query string. It contains no unknown or repeated parameters.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 var jobActions = map[string]trivetpb.JobOp_Action{

@@ -8,9 +8,9 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/media"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Range holds the parameters of GET /v1/kv.

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Decoding of the fields specific to a range operation. Its bounds are decoded in ops.go.

@@ -6,8 +6,8 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // tokenBytes is the maximum body size for creating a token. It allows for escaped prefixes.

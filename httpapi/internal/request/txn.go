@@ -2,8 +2,8 @@ package request
 
 import (
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The indexes in txnFields.

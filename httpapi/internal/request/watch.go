@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Watch holds the parameters of GET /v1/watch.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Decoder reads one JSON document of a known shape. Unlike encoding/json, it rejects unknown and duplicate

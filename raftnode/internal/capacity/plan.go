@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestPlannedQuotaAndHistoryFollowTheVotersResources(t *testing.T) {

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Member is what a Planner needs of its member.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // RestoreRoom is the memory and disk space that the members had before a restore. The zero value allows any

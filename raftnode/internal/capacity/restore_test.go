@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func newRestoreRoom(now store.Stats, self voterResources, voters []voterResources) RestoreRoom {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The limits fit only a quorum, so the state can outgrow a smaller member. That member drops out before it

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func TestUndersizedMemberTurnsUnreadyOnlyIfAQuorumCanSpareIt(t *testing.T) {

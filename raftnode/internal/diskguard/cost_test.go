@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/cputime"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // BenchmarkSnapshotCost compares the CPU time of one snapshot and its verification with that of the writes that make it due by default.

@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/snapshotdir"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const MiB = 1 << 20

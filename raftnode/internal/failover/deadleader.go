@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Fast failover

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // A leader's heartbeats and small entries can arrive while requests to it do not, as when it loses large packets. Only its

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/logentry"
-	"trivet/trivetpb"
 )
 
 func TestBatchesAreBounded(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The state machine defers the expensive commands of an entry that has used up its work limit (store/work.go).

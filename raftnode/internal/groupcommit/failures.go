@@ -1,6 +1,6 @@
 package groupcommit
 
-import "trivet/trivetpb"
+import "trivet/internal/trivetpb"
 
 // failure is why a command got no result from the state machine. Its values match raftnode.ProposalFailure,
 // which documents them.

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Exactly-once writes

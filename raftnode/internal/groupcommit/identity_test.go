@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 func TestSessionOpenNeverQueuesBehindCommandsThatNeedIt(t *testing.T) {

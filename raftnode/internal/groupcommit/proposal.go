@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Proposal holds one caller's pending commands.

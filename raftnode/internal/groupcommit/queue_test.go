@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/logentry"
 	"trivet/raftnode/internal/peer"
-	"trivet/trivetpb"
 )
 
 // fakeQueue is a Queue that appends its entries and forwards to lists.

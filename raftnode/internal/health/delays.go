@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Cause is the reason why a member is slow. CPU, Disk and Network also serve as indexes into

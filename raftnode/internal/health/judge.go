@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Slow commits do not show whether the leader's network is at fault: all disks may be slow, or all links. So

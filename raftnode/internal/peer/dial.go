@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Dial opens a stream to a member's last announced address, falling back to its configured one.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // Golden bytes of the peer protocol (docs/design/compatibility.md).

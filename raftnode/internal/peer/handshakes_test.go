@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
-	"trivet/trivetpb"
 )
 
 // A continuous flood locks no member out, even if it comes from that member's own address.

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // Port is the listener for peer traffic. Every connection, with or without TLS, starts with

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Peer requests are all messages between members other than Raft's, such as forwarded writes and read

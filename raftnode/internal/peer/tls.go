@@ -14,8 +14,8 @@ import (
 
 	"trivet/internal/certs"
 	"trivet/internal/tlsconn"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 // TLS and plaintext connections share one port, and are told apart by their first byte. The member handshake is

@@ -11,7 +11,7 @@ import (
 	"fmt"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A member that was down may need a voter that joined meanwhile, and have no known peer left to ask about that

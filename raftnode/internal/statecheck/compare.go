@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/trivetpb"
 )
 
 const (

@@ -3,7 +3,7 @@ package keyindex
 import (
 	"unsafe"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Version is a value or tombstone written to a key. It is a 16-byte record header, followed by the fields that

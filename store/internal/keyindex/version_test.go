@@ -10,7 +10,7 @@ import (
 	"unsafe"
 	"weak"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 
 	"github.com/stretchr/testify/require"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // A revision holds one version per key, so a command may write a key only once. The check is static, and so

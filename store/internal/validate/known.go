@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // The state machine must not ignore what it does not understand. An older member that skipped a put's guard,

@@ -16,7 +16,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/adminjson"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // Error codes with which the cluster rejects a membership change.

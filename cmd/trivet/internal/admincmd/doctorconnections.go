@@ -12,7 +12,7 @@ import (
 
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/doctor"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // explainNoStatus says why none of the endpoints returned its status.

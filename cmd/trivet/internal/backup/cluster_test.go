@@ -16,8 +16,8 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/backup/target"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // cluster is a fake Source that is backed by one store, in virtual time.

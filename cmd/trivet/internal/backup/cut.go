@@ -9,8 +9,8 @@ import (
 
 	"trivet/internal/logstream"
 	"trivet/internal/sizing"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // cutter applies entries up to a restore point, which may fall inside an entry.

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 func datedPut(key, value string, unixMS uint64) *trivetpb.Command {

@@ -14,8 +14,8 @@ import (
 
 	"trivet/client"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // spooled is a snapshot that was downloaded to a temporary file.

@@ -10,8 +10,8 @@ import (
 
 	"trivet/client"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A recovered or replaced cluster has a new ID or seed. A rolled-back cluster keeps both and writes different

@@ -17,8 +17,8 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/backup/target"
 	"trivet/internal/longtest"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 	"trivet/trivettest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")

@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // replayer applies log entries to a state, exactly as a member does.

@@ -12,8 +12,8 @@ import (
 
 	"trivet/client"
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Source is the cluster being backed up. See client.Client for the contracts.

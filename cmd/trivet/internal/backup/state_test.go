@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/logstream"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // stageOwnBackup uploads a snapshot of the cluster to the same cluster, and returns the command that commits

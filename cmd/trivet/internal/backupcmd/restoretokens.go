@@ -19,8 +19,8 @@ import (
 	"trivet/cmd/trivet/internal/backup"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A restore leaves the cluster's API tokens as they are. With --tokens, the backup's tokens are then recreated

@@ -19,8 +19,8 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/adminjson"
 	"trivet/internal/dial"
+	"trivet/internal/trivetpb"
 	"trivet/internal/units"
-	"trivet/trivetpb"
 )
 
 // This file sends single attempts to a specific member. For failover and retries, use Flags.Send.

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // batchWriter implements etcdcopy.Copier.PutOrdered with POST /v1/batch, in which each write has its own revision.

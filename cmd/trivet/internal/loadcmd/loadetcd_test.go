@@ -16,7 +16,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/etcdcopy"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )
 

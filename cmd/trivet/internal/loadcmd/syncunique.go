@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"trivet/client"
+	"trivet/internal/trivetpb"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // A row may need a unique value that another key holds until its own row is written. The cluster checks uniqueness

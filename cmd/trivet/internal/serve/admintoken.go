@@ -17,9 +17,9 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/atomicfile"
 	"trivet/internal/dirlock"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // This file adds admin tokens that bypass the API: a new cluster's initial token, whose hash is in the

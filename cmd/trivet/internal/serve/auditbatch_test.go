@@ -18,7 +18,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/logqueue"
 	"trivet/internal/gate"
-	"trivet/trivetpb"
+	"trivet/internal/trivetpb"
 )
 
 // countedFile counts its writes, each of which would be a wait on a slow disk.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"trivet/etcdapi"
+	"trivet/internal/etcdapi"
 	"trivet/internal/units"
 	"trivet/raftnode"
 )

@@ -15,8 +15,8 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/adminjson"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/trivetpb"
 )
 
 // Bounds of the backoff between join attempts.

@@ -14,9 +14,9 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/atomicfile"
+	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 const (
