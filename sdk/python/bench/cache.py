@@ -1,6 +1,6 @@
-"""Measures `cache.set` in a full cache of 64 MiB, on Trivet's backend, on that of release 0.7, and on django-redis.
+"""Measures `cache.set` in a full cache of 64 MiB, on Trivet's backend and on django-redis.
 
-`make sdk-check ARGS=bench-cache` runs it. Arguments name other commits, whose backends replace that of release 0.7.
+`make sdk-check ARGS=bench-cache` runs it. Arguments name other commits, whose backends are measured too.
 It needs `trivet` and `redis-server` in the PATH, and starts one of each.
 """
 
@@ -27,7 +27,6 @@ from trivet.django.cache import TrivetCache
 from trivet.testing import start_server
 
 ROOT = Path(__file__).resolve().parents[3]
-RELEASE_0_7 = "e4c9feaf"
 RUNS, WORKERS, WRITES = 3, 50, 20
 QUOTA_BYTES = 64 * 2**20
 LOADS = {"60 B": ("profile:", 60), "100 KB": ("views.decorators.cache.cache_page.", 100_000)}
@@ -139,4 +138,4 @@ if __name__ == "__main__":
     if sys.argv[1:2] == ["--measure"]:
         measure(*sys.argv[2:])
     else:
-        main(sys.argv[1:] or [RELEASE_0_7])
+        main(sys.argv[1:])

@@ -1,4 +1,4 @@
-"""These tests need a secured member: `make sdk-check` starts one, and sets TRIVET_CERTS and its feature LEVEL."""
+"""These tests need a secured member: `make sdk-check` starts one, and sets TRIVET_CERTS."""
 
 import contextlib
 import json
@@ -23,7 +23,6 @@ from examples import signup
 from trivet import Client, Deleted, PermanentError, TrivetError
 
 client = Client(timeout=60)
-LATEST = int(os.environ["LEVEL"]) >= 9
 logging.getLogger("trivet").setLevel(logging.ERROR)
 
 
@@ -270,7 +269,6 @@ class ClientTest(unittest.TestCase):
                 self.assertTrue(started.acquire(timeout=90))
         self.assertEqual(attempts, [(1, b"\xff")] * 2)
 
-    @unittest.skipUnless(LATEST, "needs level 9")
     def test_merges_unique_jobs(self):
         self.assertEqual(client.enqueue(self.name, 1, unique="key"), client.enqueue(self.name, 2, unique="key"))
 
@@ -283,8 +281,7 @@ class ClientTest(unittest.TestCase):
                 return
             if len(events) == 1:
                 client.enqueue(self.name, "healthy")
-            if LATEST:
-                until(lambda: "healthy" in events)
+            until(lambda: "healthy" in events)
             time.sleep(0.3)  # gives a second suspect the chance to start
             events.append("end")
 

@@ -86,7 +86,6 @@ class Api:
         write: bool = False,
         urgent: bool = False,
         cleanup: bool = False,
-        optional: bool = False,
         continued_at: float = math.inf,
         stop: Callable[[], bool] | None = None,
         unused: Callable[[Response], object] | None = None,
@@ -100,7 +99,7 @@ class Api:
         content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
         process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
         gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
-        call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting, optional)
+        call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting)
         call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
         call.label = label
         if body is not NO_BODY:

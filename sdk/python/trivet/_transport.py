@@ -132,12 +132,10 @@ class Transport:
         return same[1].sent < math.inf
 
     def _retries(self, attempt: Attempt, problem: Problem) -> bool:
-        code, call = problem["code"], attempt.call
+        code = problem["code"]
         if code == "unauthenticated":
             return self._config.token(reload=True) != attempt.token
-        if code == "upgrading":
-            return not call.optional
-        return code == "internal" or (bool(problem.get("retryable")) and code not in ("locked", "https_required"))
+        return code in ("internal", "upgrading") or (bool(problem.get("retryable")) and code not in ("locked", "https_required"))
 
     def _abandon(self, attempt: Attempt) -> None:
         attempt.wanted = False

@@ -138,5 +138,5 @@ def escape_path(path: str) -> str:
 
 
 def present(**fields: object) -> dict[str, object]:
-    """Leaves out unset fields, which older members refuse."""
+    """Leaves out the fields that are None."""
     return {name: value for name, value in fields.items() if value is not None}

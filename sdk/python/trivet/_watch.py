@@ -14,7 +14,7 @@ from ._runtime import TICK, run
 from ._transport import Transport
 from ._values import Change, Deleted, Item, Snapshot, item_of, key_of
 
-# Members send progress every 3 s. The limit doubles each time that it is reached in a row, for slow links and older members.
+# Members send progress every 3 s. The limit doubles each time that it is reached in a row, for slow links.
 SILENCE = 4.0
 LONGEST_SILENCE = 16.0
 

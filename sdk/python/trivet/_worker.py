@@ -108,14 +108,12 @@ class Worker:
         return max(self.visibility, SHORTEST_ISOLATION) * 2.0 ** min(max(attempt - 3, 0), 64)
 
     async def _receive_all(self) -> None:
-        accepted, denied_since, cannot_skip = False, math.inf, None
+        accepted, denied_since = False, math.inf
         while not self._stopping():
-            # One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
+            # One suspect runs at a time.
             suspect, free = self._suspect, (1 if self.ordered else self.concurrency) - len(self._slots)
-            if suspect and monotonic() - suspect._received > self._isolation(suspect.attempt):
-                suspect = None
-            skip = suspect is not None and suspect is not cannot_skip
-            if free <= 0 or (suspect and not skip and monotonic() - suspect._received < self.visibility):
+            skip = suspect is not None and monotonic() - suspect._received <= self._isolation(suspect.attempt)
+            if free <= 0:
                 await self._pause()
                 continue
             try:
@@ -126,9 +124,6 @@ class Worker:
             except TrivetError as error:
                 if self._stopping():
                     return
-                if skip and error.code in ("upgrading", "bad_request"):
-                    cannot_skip = suspect
-                    continue
                 denied = error.code in ("unauthenticated", "permission_denied")
                 denied_since = min(denied_since, monotonic()) if denied else math.inf
                 refused = not accepted and (denied or error.code in ("bad_request", "bad_key"))
@@ -143,7 +138,7 @@ class Worker:
         body = present(limit=min(limit, 100), wait=duration(wait), visibility=duration(self.visibility))
         body |= present(max_attempts=self.max_attempts or None, ordered=self.ordered or None, skip_suspects=skip or None)
         query, unused = {"values": "json"}, self._unused
-        return self._jobs(await self.api.send("POST", path, query, body, wait=wait, timeout=5, repeatable=True, optional=skip, unused=unused))
+        return self._jobs(await self.api.send("POST", path, query, body, wait=wait, timeout=5, repeatable=True, unused=unused))
 
     def _jobs(self, response: Response) -> list[Job]:
         return [self.job_type(self._source, raw) for raw in self.api.decode(response.content)["jobs"]]

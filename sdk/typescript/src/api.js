@@ -2,7 +2,7 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'secretPrefix' | 'label'>} ApiOptions */
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'secretPrefix' | 'label'>} ApiOptions */
 import { concealKeys } from './conceal.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, TrivetError } from './errors.js';
@@ -117,7 +117,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, stream, optional, probed, commitTimeout, attempted, unused, secretPrefix, label } = options;
+  const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label } = options;
   for (const name in query) {
     if (given(name, query[name])) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -132,7 +132,7 @@ function encode(method, path, options, write, deadline) {
   }
   if (guard) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null || given(name, value)) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused, secretPrefix, label };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label };
 }
 
 /** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */

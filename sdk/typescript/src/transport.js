@@ -20,7 +20,6 @@ import { Bell, now, tick } from './time.js';
  * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
  * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload.
  * @property {boolean} [stream] The caller reads the response's body.
- * @property {boolean} [optional] It does not wait for an upgrade of the cluster.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
  * @property {string} [secretPrefix] Its errors must not name the keys below this prefix.
  * @property {string} [label] Its name for the hook `onCall`, instead of that of its route.
@@ -196,9 +195,8 @@ export class Transport {
   /** @type {(call: Call, attempt: Attempt, problem: Problem) => boolean} */
   #retries(call, attempt, { code, retryable = false }) {
     if (code === 'unauthenticated') return this.config.token(true) !== attempt.token;
-    if (code === 'upgrading') return !call.optional;
     if (code === 'overloaded' && call.avoidable?.()) return false;
-    return code === 'internal' || (retryable && code !== 'locked' && code !== 'https_required');
+    return code === 'internal' || code === 'upgrading' || (retryable && code !== 'locked' && code !== 'https_required');
   }
 
   /** Reports whether a member has stopped serving calls. @param {Member} member */

@@ -7,7 +7,7 @@ import { itemOf, keyOf, parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
 import { derived, now, pause, tick } from './time.js';
 
-/** Members send progress every 3 s, and those of earlier releases every 9 s. */
+/** Members send progress every 3 s, and the API promises it every 10 s. */
 const silence = 10_000;
 
 /**

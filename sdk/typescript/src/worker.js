@@ -81,26 +81,21 @@ export class Worker {
   }
 
   async #receiveAll() {
-    const { concurrency, visibility, onError } = this.options, stop = this.#receiving.signal;
-    let accepted = false, deniedSince = Infinity, cannotSkip;
+    const { concurrency, onError } = this.options, stop = this.#receiving.signal;
+    let accepted = false, deniedSince = Infinity;
     while (!stop.aborted) {
-      // One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
+      // One suspect runs at a time.
       if (this.#suspect && now() - this.#suspect.since > this.#isolation(this.#suspect.delivery)) this.#suspect = undefined;
-      const suspect = this.#suspect, skip = suspect !== undefined && suspect !== cannotSkip;
-      if (this.#slots.size >= concurrency || (suspect && !skip && now() - suspect.since < visibility)) {
+      if (this.#slots.size >= concurrency) {
         await this.#bell.wait(100);
         continue;
       }
       try {
         const since = now();
-        for (const delivery of await this.#receive(skip)) this.#start(delivery, since);
+        for (const delivery of await this.#receive(this.#suspect !== undefined)) this.#start(delivery, since);
         [accepted, deniedSince] = [true, Infinity];
       } catch (error) {
         if (stop.aborted) return;
-        if (skip && hasCode(error, 'upgrading', 'bad_request')) {
-          cannotSkip = suspect;
-          continue;
-        }
         const denied = hasCode(error, 'unauthenticated', 'permission_denied');
         deniedSince = denied ? Math.min(deniedSince, now()) : Infinity;
         if (hasCode(error, 'closed') || (!accepted && (denied || hasCode(error, 'bad_request', 'bad_key'))) || now() - deniedSince > deniedFor) throw error;
@@ -121,7 +116,7 @@ export class Worker {
     const { concurrency, visibility, maxAttempts, ordered } = this.options, wait = skip ? 200 : 1000;
     const jobsOf = (/** @type {Buffer} */ body) => /** @type {{jobs: Delivery[]}} */ (parse(body.toString())).jobs;
     const { body } = await this.api.send('POST', `${this.path}/receive`, {
-      query: { values: 'json' }, wait, timeout: 5000, repeatable: true, optional: skip,
+      query: { values: 'json' }, wait, timeout: 5000, repeatable: true,
       body: {
         limit: Math.min(concurrency - this.#slots.size, 100), wait: duration(wait), visibility: duration(visibility),
         max_attempts: maxAttempts || undefined, ordered: ordered || undefined, skip_suspects: skip || undefined,

@@ -1,4 +1,4 @@
-// These tests need a secured member: `make sdk-check` starts one, and sets TRIVET_CERTS and its feature LEVEL.
+// These tests need a secured member: `make sdk-check` starts one, and sets TRIVET_CERTS.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -15,7 +15,6 @@ import { PermanentError, Trivet, TrivetError } from '../src/index.js';
 import { Worker } from '../src/worker.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
-const latest = Number(process.env.LEVEL) >= 9;
 after(() => trivet.close());
 
 async function until(condition) {
@@ -225,7 +224,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(attempts, [[1, Buffer.from([0xff])], [1, Buffer.from([0xff])]]);
   });
 
-  test('merges unique jobs', { skip: !latest }, async () => {
+  test('merges unique jobs', async () => {
     const queue = randomUUID(), { id } = await trivet.enqueue(queue, 1, { unique: 'key' }), second = await trivet.enqueue(queue, 2, { unique: 'key' });
     assert.deepEqual([second.id, second.merged], [id, true]);
   });
@@ -239,7 +238,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
       events.push(value);
       if (value === 'healthy') return;
       if (events.length === 1) await trivet.enqueue(queue, 'healthy');
-      await (latest ? until(() => events.includes('healthy')) : sleep(500));
+      await until(() => events.includes('healthy'));
       events.push('end');
     }, { concurrency: 5, maxAttempts: 2, visibility: 600_000 });
     await drained(queue);

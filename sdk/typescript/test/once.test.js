@@ -331,8 +331,7 @@ describe("the caller's idempotency key", { timeout: 120_000 }, () => {
     await assert.rejects(other.add(key, 7, { idempotencyKey: key + 0 }), { code: 'idempotency_key_reused' });
   });
 
-  const skip = Number(process.env.LEVEL) < 11 && 'the cluster replays that refusal below level 11';
-  test('stays unused after a failed ownership guard', { skip }, async () => {
+  test('stays unused after a failed ownership guard', async () => {
     const key = randomUUID();
     const { guard, leave } = await ownership();
     await leave();

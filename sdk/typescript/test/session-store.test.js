@@ -263,11 +263,8 @@ describe('the session store', { timeout: 120_000 }, () => {
     await fails(store.set(id, { ...ann, cart: 'x'.repeat(2 ** 21) }), 'too_large');
     await setQuota(trivet, prefix, 1);
     await fails(store.set(id, { ...ann, cart: 'mug' }), 'quota_exceeded');
-    // At level 8, no quota counts index entries.
-    if (process.env.LEVEL !== '8') {
-      await setQuota(trivet, prefix, 1, { indexes: true });
-      await fails(store.destroyAllOf('ann'), 'index_not_ready');
-    }
+    await setQuota(trivet, prefix, 1, { indexes: true });
+    await fails(store.destroyAllOf('ann'), 'index_not_ready');
     assert.doesNotMatch(inspect([seen, calls], { depth: null, maxArrayLength: null }), /the-secret/);
   });
 });
