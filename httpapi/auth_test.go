@@ -247,6 +247,17 @@ func TestBatchAuthorizesEachOperation(t *testing.T) {
 	require.Equal(t, "2", string(item.Value))
 }
 
+func TestADeniedLockRequestIsNotApplied(t *testing.T) {
+	node := newSoloNode().withPools(t)
+	d := openDoor(t, node, Config{RequireToken: true})
+	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
+	for _, body := range []string{`{}`, `{"wait":"1s"}`} {
+		r := d.do("POST", "/v1/locks/a", body, token, "Idempotency-Key: k")
+		require.Equal(t, 403, r.status)
+		require.Contains(t, r.body, `"outcome":"not_applied"`)
+	}
+}
+
 // A batch's writes and reads use the caller concurrently. The race detector catches it if either modifies it.
 func TestBatchAuthorizesWritesAndReadsWithoutADataRace(t *testing.T) {
 	node := newSoloNode().withPools(t)

@@ -54,6 +54,10 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 			return p
 		}
 	}
+	mayLock := func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }
+	if p := c.may(mayLock); p != nil {
+		return p
+	}
 	a := &acquisition{c: c, name: name, wait: time.Duration(command.WaitMs) * time.Millisecond}
 	if a.wait > 0 {
 		// The request may wait for an hour, so it must not take a slot from short requests.
@@ -68,7 +72,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	// The caller's API token may have been revoked during the wait. A request with an identity keeps the lock,
 	// so that the caller can retry with another API token of the same name.
-	if refused := c.may(func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }); refused != nil {
+	if refused := c.may(mayLock); refused != nil {
 		if p == nil && !c.id.Given() {
 			p = a.leave()
 		}
