@@ -29,6 +29,7 @@ func newEnqueue() *cobra.Command {
 	group := cmd.Flags().String("group", "", "run the job after the earlier jobs of this group")
 	unique := cmd.Flags().String("unique", "", "if a job with this `key` has not started, print its ID instead")
 	cli.NotFromEnv(cmd, "unique")
+	cli.NeedValues(cmd, "unique")
 	cmd.MarkFlagsMutuallyExclusive("delay", "run-at")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -49,7 +50,14 @@ func newEnqueue() *cobra.Command {
 			return err
 		}
 		defer end()
-		id, err := c.Queue(args[0]).Enqueue(ctx, value, when, client.Group(*group), client.Unique(*unique), connect.WithNewIdentity())
+		options := []client.EnqueueOption{when, connect.WithNewIdentity()}
+		if *group != "" {
+			options = append(options, client.Group(*group))
+		}
+		if *unique != "" {
+			options = append(options, client.Unique(*unique))
+		}
+		id, err := c.Queue(args[0]).Enqueue(ctx, value, options...)
 		if err != nil {
 			return err
 		}
