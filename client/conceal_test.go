@@ -50,7 +50,7 @@ func TestNoErrorOrHookOfTheSessionStoreHasAToken(t *testing.T) {
 	check(sessions.Commit(token, []byte("ann"), expiry), client.ErrQuota)
 
 	limited, _, err := admin.TokenCreate(within(t), client.NewToken{Name: "locks", Rules: []client.TokenRule{
-		{Of: client.RuleOfLocks, Right: client.RightWrite},
+		{Of: client.RuleOfLocks, All: true, Right: client.RightWrite},
 	}})
 	require.NoError(t, err)
 	denied := connect(limited)

@@ -30,7 +30,7 @@ func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 	rules := []client.TokenRule{
 		{Of: client.RuleOfKeys, Prefix: "app/", Right: client.RightWrite},
 		{Of: client.RuleOfKeys, Prefix: "app/\xff", Right: client.RightNone},
-		{Of: client.RuleOfLocks, Right: client.RightRead},
+		{Of: client.RuleOfLocks, All: true, Right: client.RightRead},
 		{Of: client.RuleOfPools, Prefix: "web", Right: client.RightWrite},
 	}
 	secret, created, err := admin.TokenCreate(ctx, client.NewToken{Name: "app", Rules: rules, Metrics: true, TTL: time.Hour})

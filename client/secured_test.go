@@ -170,7 +170,7 @@ func (r *realm) token(name string) string {
 	r.t.Helper()
 	admin := open(r.t, r.config())
 	secret, _, err := admin.TokenCreate(within(r.t), client.NewToken{Name: name, Rules: []client.TokenRule{
-		{Of: client.RuleOfKeys, Right: client.RightWrite}, {Of: client.RuleOfLocks, Right: client.RightWrite}, {Of: client.RuleOfPools, Right: client.RightWrite},
+		{Of: client.RuleOfKeys, All: true, Right: client.RightWrite}, {Of: client.RuleOfLocks, All: true, Right: client.RightWrite}, {Of: client.RuleOfPools, All: true, Right: client.RightWrite},
 	}})
 	require.NoError(r.t, err)
 	return secret

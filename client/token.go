@@ -41,10 +41,11 @@ type Token struct {
 type TokenRule struct {
 	// Of selects the kind of names.
 	Of RuleKind
-	// Prefix selects the names. An empty prefix matches all names. For indexes and queues,
-	// "NAME/" matches exactly one name.
+	// Prefix selects the names. For indexes and queues, "NAME/" matches exactly one name.
 	Prefix string
-	Right  Right
+	// All selects every name, in place of a Prefix.
+	All   bool
+	Right Right
 }
 
 // RuleKind is the kind of resource that a TokenRule applies to.
@@ -125,6 +126,9 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 		sent, ok := rule.json()
 		if !ok {
 			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks, pools, pool, indexes or enqueue, not %q", string(rule.Of))
+		}
+		if rule.All == (rule.Prefix != "") {
+			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "a rule must have either a Prefix or All")
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
@@ -244,7 +248,7 @@ type credentialJSON struct {
 
 // json returns the JSON form of the rule; false if its kind is unknown.
 func (r TokenRule) json() (j adminjson.Rule, ok bool) {
-	j.Right = string(r.Right)
+	j.Right, j.All = string(r.Right), r.All
 	text := utf8.ValidString(r.Prefix)
 	switch {
 	case r.Of == RuleOfKeys && text:
@@ -289,6 +293,7 @@ func ruleOf(j *adminjson.Rule) TokenRule {
 	case j.Enqueue != nil:
 		r.Of, r.Prefix = RuleOfEnqueue, *j.Enqueue
 	}
+	r.All = r.Prefix == "" && r.Of != RuleOfOnePool
 	return r
 }
 

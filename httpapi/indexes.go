@@ -16,7 +16,10 @@ import (
 
 // createIndex serves PUT /v1/indexes/{index}.
 func (s *Server) createIndex(c *call) *trivetpb.Problem {
-	spec, p := request.IndexSpec(c.pathVariable("{index}"), c.readJSON)
+	spec, strictGiven, p := request.IndexSpec(c.pathVariable("{index}"), c.readJSON)
+	if p == nil && !strictGiven && !spec.Unique {
+		p = defaultToStrict(c, spec)
+	}
 	if p != nil {
 		return p
 	}
@@ -44,6 +47,22 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 		status = http.StatusAccepted
 	}
 	c.respond(status, media.JSON, encode.Index(info))
+	return nil
+}
+
+// defaultToStrict makes a definition strict, unless it declares an existing index that is not. A service that
+// declares its indexes at startup thus need not know which kind it has.
+func defaultToStrict(c *call, spec *trivetpb.IndexSpec) *trivetpb.Problem {
+	if p := store.CheckCommand(&trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}}, c.srv.limits); p != nil {
+		return p
+	}
+	v, p := c.view(raftnode.ReadOptions{}, 0)
+	if p != nil {
+		return p
+	}
+	defer v.Close()
+	c.fresh = false // omit the freshness headers, because this is a write
+	spec.Strict = !v.HasIndex(spec)
 	return nil
 }
 

@@ -18,13 +18,29 @@ const (
 	emailIndex = `{"prefix":"users/","unique":true,"fields":[{"field":"/email","type":"text","fold":"ascii"}]}`
 )
 
+var (
+	strictPriceIndex  = strings.Replace(priceIndex, `false`, `false,"strict":true`, 1)
+	lenientPriceIndex = strings.Replace(priceIndex, `false`, `false,"strict":false`, 1)
+)
+
+func TestADeclarationWithoutStrictCreatesAStrictIndexAndMatchesEitherKind(t *testing.T) {
+	const wrong = `{"kind":"book","price":"free"}`
+	for first, status := range map[string]int{priceIndex: 409, strictPriceIndex: 409, lenientPriceIndex: 201} {
+		d := newDataServer(t, Config{})
+		d.expect("PUT /v1/indexes/price", first, 202, `"state":"ready"`)
+		d.expect("PUT /v1/indexes/price", priceIndex, 200, `"state":"ready"`)
+		d.expect("PUT /v1/indexes/price", first, 200, `"state":"ready"`)
+		d.expect("PUT /v1/kv/items/1", wrong, status, "")
+	}
+}
+
 func TestIndexCanBeBuiltQueriedAndDeleted(t *testing.T) {
 	d := newDataServer(t, Config{})
 	for i := range 1500 {
 		d.node.put(t, fmt.Sprintf("items/%04d", i), fmt.Sprintf(`{"kind":"book","price":%d}`, i))
 	}
 	d.expect("GET /v1/indexes", "", 200, `{"indexes":[]}`)
-	d.expect("PUT /v1/indexes/price", priceIndex, 202, strings.Trim(priceIndex, "{}")+`,"state":"building","scanned":1000,…"documents":1000,"total":1500`)
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, strings.Trim(strictPriceIndex, "{}")+`,"state":"building","scanned":1000,…"documents":1000,"total":1500`)
 	d.expect("GET /metrics", "", 200, `trivet_index_build_remaining_keys{index="price"} 500`)
 	d.expect("POST /v1/indexes/price/query", "", 409, "index_not_ready")
 	d.node.advance(t, time.Second)
@@ -94,13 +110,13 @@ func TestDuplicatesFailAUniqueIndexBuildAndAreRejectedOnWrite(t *testing.T) {
 }
 
 func TestAStrictIndexRejectsDocumentsWithAWronglyTypedField(t *testing.T) {
-	d, strict := newDataServer(t, Config{}), strings.Replace(priceIndex, `false`, `false,"strict":true`, 1)
+	d, strict := newDataServer(t, Config{}), strictPriceIndex
 	d.node.put(t, "items/1", `{"kind":"book","price":"free"}`)
 	d.expect("PUT /v1/indexes/price", strict, 202, `"strict":true…"state":"failed"…items/1`)
 	d.expect("PUT /v1/kv/items/1", `{"kind":"book","price":1}`, 200, "")
 	d.expect("PUT /v1/indexes/price", strict, 202, `"state":"ready"`)
 	d.expect("PUT /v1/kv/items/1", `{"kind":"book","price":"free"}`, 409, `"code":"not_indexable"…"index":"price"`)
-	d.expect("PUT /v1/indexes/price", priceIndex, 409, "index_conflict")
+	d.expect("PUT /v1/indexes/price", lenientPriceIndex, 409, "index_conflict")
 
 	d.node.put(t, "items/2", `{"kind":"book","price":1}`, "items/3", `{"kind":"books","price":2}`, "items/4", `{"kind":"box","price":3}`, "items/5", `{}`)
 	for bounds, count := range map[string]int{`"prefix":"book"`: 3, `"start_after":"book"`: 2, `"end_at":"book"`: 2, `"prefix":"book","start_after":"book"`: 1} {

@@ -122,7 +122,7 @@ func (g nullCases) of(schema map[string]any) (cases []nullCase) {
 	return cases
 }
 
-func TestNullInAnOptionalJSONFieldIsTreatedAsOmitted(t *testing.T) {
+func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) {
 	root, total := openAPIRoot(t), 0
 	variable, offset := regexp.MustCompile(`\{\w+\}`), regexp.MustCompile(` \(byte \d+\)`)
 	node := newSoloNode().withPools(t)
@@ -146,6 +146,9 @@ func TestNullInAnOptionalJSONFieldIsTreatedAsOmitted(t *testing.T) {
 			}
 			target := variable.ReplaceAllString(path, "1")
 			for _, c := range (nullCases{root, map[string]bool{}}).of(schema.fields) {
+				if slices.Contains(conditionFields, c.field) {
+					continue
+				}
 				send(method, target, c.without) // so that both of the following find the same state
 				status, detail := send(method, target, c.without)
 				if c.field == "json" && status == 400 && strings.Contains(detail, "missing") {

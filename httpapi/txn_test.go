@@ -34,7 +34,7 @@ func TestTxnRequestScenarios(t *testing.T) {
 					`{"status":404,"problem":{"type":"urn:trivet:problem:key_not_found","title":"There is no such key","status":404,"code":"key_not_found","outcome":"not_applied","retryable":false}},`+
 					`{"status":200,"items":[{"key":"p/1","create_revision":2,"mod_revision":2,"version":1,"lease":0}],"count":1,"more":false},`+
 					`{"status":200,"items":[],"count":2,"more":false},{"status":200,"deleted":0}]}`),
-			post(`{"then":[{"op":"delete","prefix":"p/","prev":true},{"op":"delete","start":"zz","prev":true},{"op":"delete","key":"n","prev":true}]}`, 200,
+			post(`{"then":[{"op":"delete","prefix":"p/","prev":true},{"op":"delete","start":"zz","all":true,"prev":true},{"op":"delete","key":"n","prev":true}]}`, 200,
 				`{"revision":3,"succeeded":true,"results":[{"status":200,"deleted":1,"prev":[{"key":"p/1","value":"x","create_revision":2,"mod_revision":2,"version":1,"lease":0}]},`+
 					`{"status":200,"deleted":0,"prev":[]},{"status":200,"deleted":1,"prev":{"key":"n","value":"-5","create_revision":2,"mod_revision":2,"version":1,"lease":0}}]}`),
 		},
@@ -42,7 +42,7 @@ func TestTxnRequestScenarios(t *testing.T) {
 			{method: "PUT", path: "/v1/kv/text", body: "abc", status: 201},
 			post(`{"then":[{"op":"put","key":"a","value":"1"},{"op":"add","key":"text","delta":1}]}`, 409, "not_a_number"),
 			post(`{"then":[{"op":"put","key":"a","value":"1","lease":5}]}`, 404, "lease_not_found"),
-			post(`{"then":[{"op":"put","key":"a","value":"1"},{"op":"delete","start":"","end":""}]}`, 400, "duplicate_key"),
+			post(`{"then":[{"op":"put","key":"a","value":"1"},{"op":"delete","all":true}]}`, 400, "duplicate_key"),
 			post(`{"then":[{"op":"delete","prefix":""}]}`, 400, "bad_request"), // an empty variable, most likely
 			post(`{"then":[{"op":"put","key":"","value":"1"}]}`, 400, "bad_key"),
 			{method: "GET", path: "/v1/kv/a", status: 404},
@@ -147,7 +147,7 @@ func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 		{"/v1/txn", `{"then":[{"op":"delete"}]}`, "field key, prefix, start or end is missing"},
 		{"/v1/txn", `{"then":[{"op":"delete","key":"a","prefix":"b"}]}`, "a key and a range are mutually exclusive"},
 		{"/v1/txn", `{"then":[{"op":"txn","else":[{"op":"get"}]}]}`, "then[0].else[0]: field key is missing"},
-		{"/v1/txn", `{"then":[{"op":"txn","guard":[]}]}`, "then[0]: field guard cannot be used with op txn"},
+		{"/v1/txn", `{"then":[{"op":"txn","guard":[{"lock":"l","token":1}]}]}`, "then[0]: field guard cannot be used with op txn"},
 		{"/v1/txn", `{"then":[{"op":"txn","seq":1}]}`, "then[0]: field seq cannot be used with op txn"},
 		{"/v1/txn", `{"then":[{"op":"txn","key":"a"}]}`, "then[0]: field key cannot be used with op txn"},
 		{"/v1/txn", `{"then":[{"txn":{"then":[]}}]}`, `then[0]: unknown field "txn"`},
@@ -184,7 +184,7 @@ func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 		{"/v1/txn", `{"guard":[{"lock":"a","token":1},{"lock64":"YQ==","token":1}]}`, `guard: two guards name lock "a"`},
 		{"/v1/txn", `{"guard":[{"lock":"a","token":1,"ttl":"1s"}]}`, `guard[0]: unknown field "ttl"`},
 		{"/v1/txn", `{"guard":[` + strings.Repeat(`,{"lock":"a","token":1}`, 17)[1:] + `]}`, "guard: a write has more than 16 guards"},
-		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","guard":[]}]}`, "then[0]: field guard cannot be used with op put"},
+		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","guard":[{"lock":"l","token":1}]}]}`, "then[0]: field guard cannot be used with op put"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","seq":1}]}`, "then[0]: field seq cannot be used with op put"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":"30s","lease":4}]}`, "then[0]: fields lease and ttl are mutually exclusive"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":30}]}`, "then[0].ttl: expected a string"},
@@ -197,7 +197,7 @@ func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 		{"/v1/batch", `{"ops":[` + get + `],"session":"1"}`, "session: expected an integer"},
 		{"/v1/batch", `{"ops":[` + get + `],"ack":0}`, "field ack requires session"},
 		{"/v1/batch", `{"ops":[{"op":"get","key":"a","seq":1}],"session":1}`, "ops[0]: field seq cannot be used with op get"},
-		{"/v1/batch", `{"ops":[{"op":"range","prefix":"a","guard":[]}]}`, "ops[0]: field guard cannot be used with op range"},
+		{"/v1/batch", `{"ops":[{"op":"range","prefix":"a","guard":[{"lock":"l","token":1}]}]}`, "ops[0]: field guard cannot be used with op range"},
 		{"/v1/batch", `{"ops":[` + get + `,{"op":"add","key":"a","delta":1}],"session":1}`, "ops[1]: each write in a batch with a session needs a seq"},
 		{"/v1/batch", `{"ops":[{"op":"add","key":"a","delta":1,"seq":1}]}`, "ops[0]: seq requires a batch with a session"},
 		{"/v1/batch", `{"ops":[{"op":"add","key":"a","delta":1,"seq":0}],"session":1}`, "ops[0].seq: must be at least 1"},

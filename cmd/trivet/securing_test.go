@@ -52,7 +52,7 @@ func TestSecuringARunningCluster(t *testing.T) {
 			token := filepath.Join(admin, "token")
 			c.command(t, token, "token", "reset", "--data", c.data(0))
 			own := filepath.Join(c.Dir(), "load.token")
-			c.command(t, own, "token", "create", "load", "--write", "", "--lock", "",
+			c.command(t, own, "token", "create", "load", "--all", "write,lock",
 				"--certs", admin, "--endpoints", strings.Join(c.URLs(), ","))
 			c.secure(t, order, roots, own)
 		})

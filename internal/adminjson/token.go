@@ -12,4 +12,6 @@ type Rule struct {
 	Indexes *string `json:"indexes,omitempty"`
 	Enqueue *string `json:"enqueue,omitempty"`
 	Right   string  `json:"right"`
+	// All confirms, in a request, that the prefix is meant to be empty.
+	All bool `json:"all,omitempty"`
 }

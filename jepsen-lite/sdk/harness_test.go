@@ -115,7 +115,7 @@ func (w *world) trivet(args ...string) string {
 
 // issueToken replaces the drivers' token file.
 func (w *world) issueToken(name string) {
-	require.NoError(w, os.WriteFile(w.path("next"), []byte(w.trivet("token", "create", name, "--write", "", "--lock", "")), 0o600))
+	require.NoError(w, os.WriteFile(w.path("next"), []byte(w.trivet("token", "create", name, "--all", "write,lock")), 0o600))
 	require.NoError(w, os.Rename(w.path("next"), w.path("token")))
 }
 

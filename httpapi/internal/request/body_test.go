@@ -22,7 +22,7 @@ func TestBodyDecodersRejectUnknownFieldsMalformedJSONAndOversizedBodies(t *testi
 		`{"value":"v"}`:                   func(b Body) *trivetpb.Problem { return problemOf(QueueOp("enqueue", "q", "", 100, b)) },
 		`{"dead":"1h"}`:                   func(b Body) *trivetpb.Problem { return problemOf(QueueSetting(trivetpb.JobOp_RETAIN, "q", b)) },
 		`{"wait":"1s"}`:                   func(b Body) *trivetpb.Problem { return problemOf2(Receive("q", b)) },
-		`{"prefix":"p","fields":[]}`:      func(b Body) *trivetpb.Problem { return problemOf(IndexSpec("i", b)) },
+		`{"prefix":"p","fields":[]}`:      func(b Body) *trivetpb.Problem { return problemOf2(IndexSpec("i", b)) },
 		`{"equal":[1]}`:                   func(b Body) *trivetpb.Problem { return problemOf(ParseIndexQuery(b)) },
 		`{"partitions":1}`:                func(b Body) *trivetpb.Problem { return problemOf(Pool("p", b)) },
 		`{"address":"h:1"}`:               func(b Body) *trivetpb.Problem { return problemOf2(Instance("p", "i", b)) },

@@ -14,8 +14,12 @@ type decoder struct {
 	depth int
 }
 
+// conditionFields restrict when a write applies. A null there usually comes from a variable that lacks its value,
+// and treating it as an omission would make the write unconditional.
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique"}
+
 func newDecoder(document []byte) *decoder {
-	return &decoder{Decoder: strictjson.Decoder{Data: document}}
+	return &decoder{Decoder: strictjson.Decoder{Data: document, NotNull: conditionFields}}
 }
 
 // countElement increments elements, and rejects the document if it has more than MaxElements.

@@ -39,9 +39,9 @@ var columnTypes = map[string]trivetpb.IndexField_Type{
 
 var columnFolds = map[string]bool{"none": false, "ascii": true}
 
-// IndexSpec decodes the definition of an index.
-func IndexSpec(name string, body Body) (*trivetpb.IndexSpec, *trivetpb.Problem) {
-	spec := &trivetpb.IndexSpec{Name: name}
+// IndexSpec decodes the definition of an index. strictGiven reports whether it has the field strict.
+func IndexSpec(name string, body Body) (spec *trivetpb.IndexSpec, strictGiven bool, _ *trivetpb.Problem) {
+	spec = &trivetpb.IndexSpec{Name: name}
 	read := func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case specPrefix:
@@ -65,7 +65,7 @@ func IndexSpec(name string, body Body) (*trivetpb.IndexSpec, *trivetpb.Problem) 
 	if p == nil && seen.Has(specPrefix) == seen.Has(specPrefix64) {
 		p = Invalid("exactly one of the fields prefix and prefix64 is required")
 	}
-	return spec, p
+	return spec, seen.Has(specStrict), p
 }
 
 func (d *decoder) decodeColumn(column *trivetpb.IndexField) *strictjson.Error {

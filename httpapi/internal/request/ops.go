@@ -93,7 +93,7 @@ var (
 // opForms has the fields of each kind of operation.
 var opForms = map[string]strictjson.FieldSet{
 	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldPrev) | keyFields | valueFields | batchOnly,
-	"delete": strictjson.Fields(fieldOp, fieldPrev) | keyFields | rangeFields | batchOnly,
+	"delete": strictjson.Fields(fieldOp, fieldPrev, fieldAll) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | itemOptionFields,
 	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | batchWriteFields,
@@ -212,7 +212,9 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 	case fieldGroup:
 		v.group, err = d.Raw()
 	case fieldUnique:
-		v.unique, err = d.Raw()
+		if v.unique, err = d.Raw(); err == nil && len(v.unique) == 0 {
+			err = d.Fail("is empty: give it a value, or omit the field")
+		}
 	case fieldError:
 		v.failure, err = d.Raw()
 	case fieldDead:
@@ -354,20 +356,23 @@ func (v *opValues) buildDelete(seen strictjson.FieldSet, key []byte) (*trivetpb.
 		return nil, wrong
 	}
 	op := &trivetpb.DeleteOp{Key: key, Prev: v.prev, Precondition: pre}
+	all := v.ranged.GetAll()
 	switch {
-	case key != nil && seen&rangeFields != 0:
+	case key != nil && (all || seen&rangeFields != 0):
 		return nil, "a key and a range are mutually exclusive"
-	case key == nil && seen&rangeFields == 0:
-		return nil, "field key, prefix, start or end is missing"
-	case key == nil && pre != nil:
+	case key != nil:
+	case pre != nil:
 		return nil, "if_match and if_none_match require a key, not a range"
-	case key == nil:
+	case seen&rangeFields == 0 && all:
+		op.Range = &trivetpb.KeyRange{}
+	case seen&rangeFields == 0:
+		return nil, "field key, prefix, start or end is missing"
+	default:
 		if op.Range, wrong = v.keyRange(seen); wrong != "" {
 			return nil, wrong
 		}
-		// An empty prefix most likely comes from an unset variable.
-		if len(op.Range.Start) == 0 && len(op.Range.End) == 0 && (seen.Has(fieldPrefix) || seen.Has(fieldPrefix64)) {
-			return nil, "an empty prefix would delete every key; use start and end if that is intended"
+		if wrong = openEnded(op.Range, seen.Has(fieldPrefix) || seen.Has(fieldPrefix64)); wrong != "" && !all {
+			return nil, wrong + `, or add "all":true if that is intended`
 		}
 	}
 	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: op}}, ""

@@ -287,7 +287,7 @@ func DeleteRange(q *Query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Problem
 	if p := NoPrecondition(h); p != nil {
 		return nil, p
 	}
-	keys, _, p := parseKeyRange(q)
+	keys, prefix, p := parseKeyRange(q)
 	if p != nil {
 		return nil, p
 	}
@@ -295,10 +295,24 @@ func DeleteRange(q *Query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Problem
 	if p != nil {
 		return nil, p
 	}
-	if len(keys.Start) == 0 && len(keys.End) == 0 && !all {
-		return nil, Invalid("this would delete every key: set all=true to confirm")
+	if wrong := openEnded(keys, len(prefix) > 0); wrong != "" && !all {
+		return nil, Invalid("%s, or set all=true if that is intended", wrong)
 	}
 	return keys, nil
+}
+
+// openEnded describes what a delete would remove if its range lacks a bound, as it does when a variable is unset. It
+// returns "" for a range with both bounds, and for the range of a nonempty prefix.
+func openEnded(keys *trivetpb.KeyRange, isPrefix bool) string {
+	switch {
+	case len(keys.Start) == 0 && len(keys.End) == 0:
+		return "this would delete every key: give a prefix or both bounds"
+	case len(keys.Start) == 0:
+		return "start is missing or empty, so this would delete every key before end: give both bounds"
+	case len(keys.End) == 0 && !isPrefix:
+		return "end is missing or empty, so this would delete every key from start onward: give both bounds"
+	}
+	return ""
 }
 
 // Lines returns the number of items and common prefixes that a stream of the range contains.

@@ -42,11 +42,12 @@ const (
 	ruleIndexes
 	ruleEnqueue
 	ruleRight
+	ruleAll
 )
 
 var ruleFields = []string{
 	ruleKeys: "keys", ruleKeys64: "keys64", ruleLocks: "locks", ruleLocks64: "locks64", rulePools: "pools",
-	rulePool: "pool", ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right",
+	rulePool: "pool", ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right", ruleAll: "all",
 }
 
 // Rights maps the names of permissions to their values.
@@ -106,7 +107,7 @@ func Token(body Body) (create *trivetpb.TokenCreate, needsSecret bool, _ *trivet
 func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 	d.SkipSpace()
 	at := d.Pos
-	rule := &trivetpb.AccessRule{}
+	rule, all := &trivetpb.AccessRule{}, false
 	seen, err := d.Object(ruleFields, func(place int) (err *strictjson.Error) {
 		switch place {
 		case ruleKeys, ruleLocks:
@@ -117,6 +118,8 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 			rule.Prefix, err = d.Raw()
 		case ruleRight:
 			rule.Right, err = named(d, Rights, "none, read or write")
+		case ruleAll:
+			all, err = d.Bool()
 		}
 		return err
 	})
@@ -133,13 +136,23 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 	case seen.Has(ruleLocks) || seen.Has(ruleLocks64):
 		rule.Kind = access.Locks
 	}
-	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // a trailing slash selects an exact name; pool rules keep it literal, as in earlier releases
+	empty := len(rule.Prefix) == 0
+	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // a trailing slash selects an exact name
 		rule.Prefix, rule.Exact = bytes.CutSuffix(rule.Prefix, []byte("/"))
 	}
-	which := seen &^ strictjson.Fields(ruleRight)
-	if seen.Has(ruleRight) && which != 0 && which&(which-1) == 0 {
+	wrong := ""
+	switch which := seen &^ strictjson.Fields(ruleRight, ruleAll); {
+	case !seen.Has(ruleRight) || which == 0 || which&(which-1) != 0:
+		wrong = `must have a right, and a prefix as keys, locks, pools, pool, indexes or enqueue: {"keys":"app/","right":"write"}`
+	case empty && seen.Has(rulePool):
+		wrong = "field pool is empty"
+	case empty && !all:
+		wrong = `has an empty prefix, which matches every name: give a prefix, or add "all":true if that is intended`
+	case all && !empty:
+		wrong = "field all requires an empty prefix"
+	default:
 		return rule, nil
 	}
 	d.Pos = at
-	return nil, d.Fail(`must have a right, and a prefix as keys, locks, pools, pool, indexes or enqueue: {"keys":"app/","right":"write"}`)
+	return nil, d.Fail("%s", wrong)
 }

@@ -20,6 +20,8 @@ import (
 type Decoder struct {
 	Data []byte
 	Pos  int
+	// NotNull names the fields, at any depth, for which null is an error instead of an omission.
+	NotNull []string
 }
 
 // Error describes a decoding error, with its field path and byte offset.
@@ -129,7 +131,7 @@ func (s FieldSet) First(form []string) string {
 }
 
 // Object reads an object with the fields listed in form, calls read with the index of each, and
-// returns the set that was present. A field that is null is absent, except for DocumentField.
+// returns the set that was present. A field that is null is absent, except for DocumentField and NotNull.
 func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, *Error) {
 	var seen, named FieldSet
 	if err := d.expect('{', "an object"); err != nil {
@@ -164,6 +166,8 @@ func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, 
 			if err := read(place); err != nil {
 				return seen, err.in(name)
 			}
+		} else if slices.Contains(d.NotNull, name) {
+			return seen, d.Fail("is null: give it a value, or omit the field").in(name)
 		}
 		switch d.SkipSpace() {
 		case ',':

@@ -82,7 +82,7 @@ func newTokenCreate() *cobra.Command {
 		Short: "Create a token and print its secret",
 		Long: `Create an API token and print its secret, which cannot be retrieved later. NAME
 identifies its holder. --read, --write and --none apply to key prefixes, and the
-longest match wins. The prefix "" matches all keys, and --write implies --read.
+longest match wins. --write implies --read. --all read allows reading all keys.
 
 --one-pool carts grants the pool carts, while --pool carts also grants carts-eu.
 For --index and --enqueue, a final slash selects exactly one name.
@@ -95,7 +95,7 @@ requests without a token whose client certificate has that name and was issued
 by the members' --client-ca. Repeat the command with --ttl to renew the binding,
 and add --replace to change its permissions.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
-  trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
+  trivet token create web --all read --none secrets/ --write carts/ --lock carts/
   trivet token create shop --write shop/ --index shop- --enqueue mail/
   trivet token create prometheus --metrics
   trivet token create kubernetes --certificate CN=kube-apiserver --admin`,
@@ -121,7 +121,11 @@ and add --replace to change its permissions.`,
 	}
 	for i := range grants {
 		flags.StringArrayVar(&grants[i].prefixes, grants[i].flag, nil, grants[i].usage)
+		cli.NeedValues(cmd, grants[i].flag)
 	}
+	unlimited := []string{"read", "write", "lock", "read-pool", "pool", "index", "enqueue"}
+	all := flags.StringSlice("all", nil, "`permission` to grant without a prefix: "+strings.Join(unlimited, ", "))
+	cli.NotFromEnv(cmd, "all")
 	t := newTokenJSON{}
 	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
@@ -146,7 +150,15 @@ and add --replace to change its permissions.`,
 		if cmd.Flags().Changed("certificate") && !access.IsIdentity(t.Certificate) {
 			return cli.Failf(cli.ExitUsage, "--certificate: %q is not an identity: use CN=NAME, DNS=NAME or URI=URI", t.Certificate)
 		}
+		for _, name := range *all {
+			if !slices.Contains(unlimited, name) {
+				return cli.Failf(cli.ExitUsage, "--all: %q is not one of %s", name, strings.Join(unlimited, ", "))
+			}
+		}
 		for _, g := range grants {
+			if slices.Contains(*all, g.flag) {
+				g.prefixes = append(g.prefixes, "")
+			}
 			for _, prefix := range g.prefixes {
 				if strings.ContainsAny(prefix, "*,") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , are literal; repeat the flag for several\n", g.flag, prefix)
@@ -155,7 +167,7 @@ and add --replace to change its permissions.`,
 				if (rule.Pools != nil || rule.Pool != nil) && strings.Contains(prefix, "/") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q grants nothing, because pool names have no slash; for a single pool, use --one-pool NAME or --read-one-pool NAME\n", g.flag, prefix)
 				}
-				rule.Right = g.right
+				rule.Right, rule.All = g.right, prefix == ""
 				t.Rules = append(t.Rules, rule)
 			}
 		}

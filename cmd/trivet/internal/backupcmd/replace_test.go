@@ -113,7 +113,7 @@ func TestARestoreWithAnUnknownOutcomePrintsAdvice(t *testing.T) {
 func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	lost := newSite(t)
 	secret, _, err := lost.TokenCreate(t.Context(), client.NewToken{Name: "shop", Metrics: true, Rules: []client.TokenRule{
-		{Of: client.RuleOfKeys, Prefix: "", Right: client.RightRead},
+		{Of: client.RuleOfKeys, All: true, Right: client.RightRead},
 		{Of: client.RuleOfKeys, Prefix: "\xff<", Right: client.RightNone},
 		{Of: client.RuleOfLocks, Prefix: "\xfe", Right: client.RightWrite},
 		{Of: client.RuleOfPools, Prefix: "p/", Right: client.RightRead},
