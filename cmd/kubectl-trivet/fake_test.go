@@ -26,13 +26,13 @@ type fake struct {
 	replicas, start int
 	operation       string
 	survivor        string // the annotation
-	legacy          bool   // trivet recover prints no JSON, as in 0.8
-	secrets         map[string]*secret
-	tasks           map[string]taskResult
-	volumes         map[string]*fakeVolume // by member
-	members         map[string]*fakeVolume // the volume with which each has joined
-	uids            int
-	unreachable     string // a member that can join, but does not become ready
+
+	secrets     map[string]*secret
+	tasks       map[string]taskResult
+	volumes     map[string]*fakeVolume // by member
+	members     map[string]*fakeVolume // the volume with which each has joined
+	uids        int
+	unreachable string // a member that can join, but does not become ready
 
 	calls, failAt int
 	applied       bool // the failing call takes effect, and only its response is lost
@@ -224,22 +224,17 @@ func (f *fake) create(text []byte) {
 	}
 	require.Zero(f.t, f.replicas, "trivet recover runs beside a member")
 	id := strings.TrimSuffix(name, "-recover")
-	asJSON := !f.legacy && created.Spec.env("TRIVET_JSON") == "true"
+	require.Equal(f.t, "true", created.Spec.env("TRIVET_JSON"))
 	switch v := f.volumes[id]; {
-	case v.index == 0 && asJSON:
-		f.tasks[name] = taskResult{exitCode: 1, output: `{"outcome":"empty"}` + "\ntrivet: any text"}
 	case v.index == 0:
-		f.tasks[name] = taskResult{exitCode: 1, output: "trivet: data directory /data is not initialized"}
+		f.tasks[name] = taskResult{exitCode: 1, output: `{"outcome":"empty"}` + "\ntrivet: any text"}
 	case slices.Contains(created.Spec.Containers[0].Args, "--yes"):
 		f.tasks[name], f.members = taskResult{succeeded: true}, map[string]*fakeVolume{id: v}
-	case asJSON:
+	default:
 		text, _ := json.Marshal(adminjson.Recovery{Outcome: adminjson.RecoveryUnconfirmed, Member: &adminjson.Survivor{
 			ID: id, Cluster: fmt.Sprint("c", v.cluster), Revision: uint64(v.index), LastIndex: uint64(v.index), LastTerm: 2,
 		}})
 		f.tasks[name] = taskResult{exitCode: 2, output: "any text\n" + string(text)}
-	default:
-		require.True(f.t, f.legacy, "the plugin depends on the text of trivet recover")
-		f.tasks[name] = taskResult{exitCode: 2, output: fmt.Sprintf("member %s of cluster c%d: revision %d, 3 keys; its log ends at entry %[3]d of term 2", id, v.cluster, v.index)}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -87,26 +86,6 @@ func recoveryResult(r taskResult) adminjson.Recovery {
 		if json.Unmarshal([]byte(line), &result) == nil && result.Outcome != "" {
 			return result
 		}
-	}
-	return legacyRecoveryResult(r)
-}
-
-// legacyEmpty matches the errors of releases up to 0.8 for a data directory that is missing or was never used.
-var legacyEmpty = regexp.MustCompile(`stat \S+/data: no such file|is not initialized|has never participated`)
-
-// legacyRecoveryResult reads the text of releases up to 0.8, whose trivet recover prints no JSON.
-func legacyRecoveryResult(r taskResult) adminjson.Recovery {
-	for line := range strings.Lines(r.output) {
-		var m adminjson.Survivor
-		if _, err := fmt.Sscanf(line, "member %s of cluster %s revision %d, %d keys; its log ends at entry %d of term %d",
-			&m.ID, &m.Cluster, &m.Revision, &m.Keys, &m.LastIndex, &m.LastTerm); err == nil {
-			m.Cluster = strings.TrimSuffix(m.Cluster, ":")
-			_, m.Lost, _ = strings.Cut(r.output, "WRITES MAY BE LOST")
-			return adminjson.Recovery{Outcome: adminjson.RecoveryUnconfirmed, Member: &m}
-		}
-	}
-	if r.exitCode == 1 && legacyEmpty.MatchString(r.output) {
-		return adminjson.Recovery{Outcome: adminjson.RecoveryEmpty}
 	}
 	return adminjson.Recovery{Outcome: adminjson.RecoveryFailed}
 }

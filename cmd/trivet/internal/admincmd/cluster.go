@@ -158,7 +158,7 @@ func already(text string) func(*connect.Flags, *cobra.Command, string) (string, 
 	return func(_ *connect.Flags, _ *cobra.Command, id string) (string, error) { return id + text, nil }
 }
 
-// alreadyRemoved returns the output for a repeated removal, which succeeds. Leaders of earlier versions respond
+// alreadyRemoved returns the output for a repeated removal, which succeeds. A leader that cannot tell responds
 // the same way to an ID that never existed, so it looks for a typo by comparing the ID with the members' IDs.
 func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, error) {
 	members, similar, err := findSimilarMember(f, cmd, id)

@@ -305,7 +305,7 @@ func (s clusterStatus) splitBrain() string {
 			case a.Endpoint == b.Endpoint || !raftnode.SameOrigin(a.cluster(), b.cluster()):
 			case a.cluster() != b.cluster():
 				return fmt.Sprintf("split brain: %s is in cluster %s and %s in cluster %s, which have the same initial members%s", a.name(), a.cluster(), b.name(), b.cluster(), remedy)
-			case a.Status.Role == "leader" && b.Status.Role == "leader": // earlier releases gave duplicate clusters the same ID
+			case a.Status.Role == "leader" && b.Status.Role == "leader": // copies of the data directories have the same ID
 				return fmt.Sprintf("split brain, unless leadership is just changing: %s and %s both claim to lead cluster %s%s", a.name(), b.name(), a.cluster(), remedy)
 			}
 		}

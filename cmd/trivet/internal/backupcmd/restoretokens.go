@@ -95,7 +95,7 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 		return exists || t.Join || s.expired(t)
 	})
 	count := cli.Plural(int64(len(missing)), "API token")
-	// Compare revisions too: if a member runs an earlier release, a new cluster can have the same ID as the
+	// Compare revisions too: a cluster that was started from older copies of the data directories has the same ID as the
 	// lost one.
 	own := s.Header.Cluster == cluster && s.Header.Revision <= c.Revision()
 	switch {

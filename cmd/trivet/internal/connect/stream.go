@@ -21,7 +21,7 @@ type StreamedItem struct {
 	// ExpiresAt is zero if the key has no lease, or the member does not know when the lease expires.
 	ExpiresAt time.Time `json:"expires_at"`
 	// TTL is the TTL of the key's lease as a duration string, which is zero if the key cannot be renewed. It is
-	// empty if ExpiresAt is zero, or if the member runs an earlier release.
+	// empty if ExpiresAt is zero.
 	TTL string `json:"ttl"`
 }
 
@@ -41,9 +41,6 @@ type Stream struct {
 	Revision, Total, Done uint64
 
 	after, cluster string
-	// noExpiry omits the expiry query parameter, which earlier releases reject. It is set after the first
-	// bad_request error.
-	noExpiry bool
 }
 
 // Each calls visit for every item in key order. If Each returns nil, no item was missed or repeated.
@@ -74,10 +71,7 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 	defer cancel(nil)
 	silence := time.AfterFunc(s.Timeout, func() { cancel(ErrNoResponse) })
 	defer silence.Stop()
-	q := url.Values{"prefix": {s.Prefix}}
-	if !s.noExpiry {
-		q.Set("expiry", "true")
-	}
+	q := url.Values{"prefix": {s.Prefix}, "expiry": {"true"}}
 	if s.Done > 0 {
 		q.Set("after", s.after)
 		q.Set("revision", strconv.FormatUint(s.Revision, 10))
@@ -115,9 +109,6 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 func (s *Stream) begin(resp *http.Response) (retry bool, err error) {
 	var p Problem
 	if resp.StatusCode != http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
-		if p.Code == "bad_request" && !s.noExpiry {
-			s.noExpiry, p.Retryable = true, true
-		}
 		return p.Retryable, &p
 	}
 	revision, err1 := strconv.ParseUint(resp.Header.Get("Trivet-Revision"), 10, 64)

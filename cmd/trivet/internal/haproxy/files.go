@@ -2,10 +2,8 @@ package haproxy
 
 import (
 	"bytes"
-	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"trivet/internal/atomicfile"
@@ -45,23 +43,11 @@ func (f *Follower) saveState() error {
 	var file, stable strings.Builder
 	file.WriteString("1\n# " + strings.Join(f.states.columns, " ") + "\n" + processesComment + f.processes.list() + "\n")
 	stable.WriteString(file.String())
-	var local []net.Addr
 	for _, row := range f.states.rows {
 		if !f.isSlot(row) {
 			continue
 		}
 		row.words = slices.Clone(row.words)
-		if row.get("srv_fqdn") == "-" && row.admin()&adminMaint == 0 {
-			if local == nil {
-				local, _ = net.InterfaceAddrs()
-			}
-			if !survivesLegacyReload(row.get("srv_addr"), local) {
-				// After a reload, HAProxy would send this legacy slot's requests to 127.0.0.1, where another
-				// program may listen. Save the slot as disabled: it is better that requests fail for a moment.
-				row.set("srv_admin_state", strconv.Itoa(adminForcedMaint|adminConfigured))
-				row.set("srv_op_state", "0")
-			}
-		}
 		file.WriteString(strings.Join(row.words, " ") + "\n")
 		for _, volatile := range []string{"srv_time_since_last_change", "srv_check_state", "srv_check_result"} {
 			row.set(volatile, "")
@@ -79,9 +65,9 @@ func (f *Follower) saveState() error {
 }
 
 // isSlot reports whether a server is a slot of this Follower, or of another that shares the state
-// file. A legacy slot in use is recognized by being enabled although the configuration disables it.
+// file.
 func (f *Follower) isSlot(row stateRow) bool {
-	if row.get("srv_fqdn") == slotHost || row.admin()&(adminConfigured|adminForcedMaint) == adminConfigured {
+	if row.get("srv_fqdn") == slotHost {
 		return true
 	}
 	return slices.ContainsFunc(f.followed, func(p *followed) bool {

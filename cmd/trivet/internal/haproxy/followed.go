@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -59,6 +60,12 @@ func (f *Follower) load(ctx context.Context, p *followed) error {
 	if len(p.slots) == 0 {
 		return fmt.Errorf(`%w in HAProxy for the pool %s: its configuration needs "%s" in a backend %s`,
 			ErrNoSlots, p.Pool, slotsLine(p.Prefix, "64"), p.Name)
+	}
+	// HAProxy resets the address of such a slot in a reload, and the configurations that have them send the requests
+	// of an owner that is down, with its token, to other instances.
+	if p.slots[0].unnamed {
+		return fmt.Errorf(`%w in HAProxy for the pool %s: the backend %s has an outdated configuration, which lacks "%s": print it again with --print-config, install it, and reload HAProxy`,
+			ErrNoSlots, p.Pool, p.Name, slotsLine(p.Prefix, strconv.Itoa(len(p.slots))))
 	}
 	if p.loaded {
 		return nil

@@ -37,11 +37,6 @@ func (f *Follower) logConfiguration(p *followed, maps []string) {
 				"pool", p.Pool, "map", path)
 		}
 	}
-	if p.slots[0].legacy {
-		for _, change := range p.legacyChanges() {
-			f.Log.Warn("HAProxy's configuration is outdated: regenerate it with --print-config, or edit it", "pool", p.Pool, "change", change)
-		}
-	}
 }
 
 // logPlan logs instance changes and slot shortages.

@@ -49,11 +49,8 @@ func ownersOf(p *pool, to plan, holds bool) owners {
 			continue
 		}
 		slot, suffix := to.slots[i], ""
-		switch {
-		case holds && (o.State == releasing || slot.health == down):
+		if holds && (o.State == releasing || slot.health == down) {
 			suffix = ":wait"
-		case slot.legacy && slot.health == down:
-			o.Token = revokedToken
 		}
 		m[strconv.Itoa(n)+"/"+count] = slot.name + ":" + strconv.FormatUint(o.Token, 10) + suffix
 	}

@@ -4,9 +4,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"log/slog"
 	"net/http"
-	"os"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -165,30 +164,12 @@ func TestAHandoverWaitsForOrdinaryRequestsButNotForEventStreams(t *testing.T) {
 	}
 }
 
-func TestAnEarlierReleasesHAProxyConfigurationStillWorks(t *testing.T) {
+func TestAConfigurationWhoseSlotsHaveNoHostNameIsRefused(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, byHeader)
-	old, err := os.ReadFile("testdata/b60dee51.cfg")
-	require.NoError(t, err)
-	config := strings.ReplaceAll(string(old), "DIR", b.dir)
-	if from, _, _ := (socket{b.settings.Socket}).run(t.Context()); from.version >= "3.3" {
-		config = strings.Replace(config, "frontend back", "frontend back:in", 1)
-	}
-	require.NoError(t, os.WriteFile(b.dir+"/cfg", []byte(config), 0o600))
-	require.NoError(t, os.WriteFile(b.dir+"/p.map", []byte("67/256 s2:7\npartitions 256\n"), 0o600))
+	b.edit(slotsLine("s", "4"), "server-template s 4 127.0.0.1:1 disabled")
 	b.reload()
-	x, y := startBackend(t, "x"), startBackend(t, "yy")
-	f := b.follow()
-	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
-	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
-	b.reload()
-	f.again()
-	f.again()
-	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
-
-	x.health.Store(http.StatusInternalServerError)
-	f.until(func(r Report) bool { return r.Down["x"] != "" })
-	require.Equal(t, "yy: a body p/67=1", await(t, b.begin("/", "X-Key", "a")), "the token is revoked")
-	f.stop()
-	require.Contains(t, f.log.String(), `replace \"server-template s 4 127.0.0.1:1 disabled\" with`)
+	err := New(Config{Socket: b.settings.Socket, Backends: b.settings.Backends, MapDir: b.settings.MapDir, Log: slog.New(slog.DiscardHandler)}).Open(t.Context())
+	require.ErrorIs(t, err, ErrNoSlots)
+	require.ErrorContains(t, err, "print it again with --print-config")
 }

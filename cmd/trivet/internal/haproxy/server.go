@@ -36,17 +36,15 @@ type server struct {
 	weight  int
 	mode    mode
 	health  health
-	// legacy is set if the slot has no host name. See legacy.go.
-	legacy bool
+	// unnamed is set if the slot has an IP address in place of a host name.
+	unnamed bool
 }
 
 // Bits of srv_admin_state.
 const (
 	adminForcedMaint = 0x01
-	// adminConfigured means "disabled" in the configuration. It stays set after the server is enabled.
-	adminConfigured = 0x04
-	adminMaint      = adminForcedMaint | 0x02 | 0x20 // forced, inherited, or DNS resolution failed
-	adminDrain      = 0x08 | 0x10
+	adminMaint       = adminForcedMaint | 0x02 | 0x20 // forced, inherited, or DNS resolution failed
+	adminDrain       = 0x08 | 0x10
 )
 
 // states is a response to "show servers state".
@@ -102,7 +100,7 @@ func (s states) slots(backend, prefix string) (slots []server) {
 		}
 		slot := server{
 			name: row.get("srv_name"), address: net.JoinHostPort(row.get("srv_addr"), row.get("srv_port")),
-			weight: row.number("srv_uweight"), mode: ready, legacy: row.get("srv_fqdn") == "-",
+			weight: row.number("srv_uweight"), mode: ready, unnamed: row.get("srv_fqdn") == "-",
 		}
 		switch {
 		case row.admin()&adminMaint != 0:

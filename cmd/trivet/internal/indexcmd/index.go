@@ -154,7 +154,7 @@ The exit status is 1 if the index does not exist.`,
 
 // coverage returns how many documents are indexed, such as "3 of 140".
 func coverage(i client.IndexInfo) string {
-	if i.Total == 0 { // the prefix is empty, or an older member sent no total
+	if i.Total == 0 {
 		return fmt.Sprint(i.Documents)
 	}
 	return fmt.Sprintf("%d of %d", i.Documents, i.Total)

@@ -69,14 +69,13 @@ The output is complete only if the exit status is 0.`,
 		e := export{
 			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
 			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
-			ttls:   ttlFinder{c: c},
+			c:      c,
 			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
 			e.log.progress = cli.NewProgress(io.Discard, "")
 		}
 		defer e.log.progress.End()
-		defer e.ttls.close()
 		if err := e.findColumns(ctx, trimAll(*columns)); err != nil {
 			return cli.PartlyDone{Err: err, Done: "nothing was exported"}
 		}
@@ -89,7 +88,7 @@ type export struct {
 	source connect.Stream // each pass over the keys uses its own copy of this Stream
 	w      rowfile.Writer
 	log    loadLog
-	ttls   ttlFinder
+	c      *client.Client
 	// undated counts the keys, in an export of an earlier revision, whose expiry time is no longer known.
 	undated int64
 }
@@ -157,9 +156,6 @@ func (e *export) run(ctx context.Context) error {
 	if e.w.Inexact > 0 {
 		e.log.printf("a spreadsheet will round %s to 15 digits; use --format raw-csv to keep every digit", cli.Plural(e.w.Inexact, "fraction"))
 	}
-	if e.ttls.denied.Load() {
-		e.log.printf("warning: some keys have a fixed expiry time instead of a TTL, because the token may not read their lease")
-	}
 	e.log.printf("exported %s at revision %d", cli.Plural(int64(s.Done), "row"), s.Revision)
 	return nil
 }
@@ -169,10 +165,10 @@ func (e *export) run(ctx context.Context) error {
 func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
 	s := e.source
 	var batch []kvfile.Pair
-	batchBytes, leased := 0, 0
+	batchBytes := 0
 	flush := func() error {
 		if len(batch) > 0 && batch[0].Lease != 0 {
-			if err := e.ttls.fill(ctx, batch, leased > 4*lookupRows); err != nil {
+			if err := lookUpExpiry(ctx, e.c, batch); err != nil {
 				return err
 			}
 		}
@@ -203,10 +199,10 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
 				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
 			}
-		case it.ExpiresAt.IsZero() && s.At != 0:
+		case s.At != 0:
 			e.undated++
 		default:
-			p.Lease, leased = it.Lease, leased+1
+			p.Lease = it.Lease
 		}
 		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)
 		if batch[0].Lease == 0 || len(batch) == lookupRows || batchBytes >= lookupBytes {

@@ -1,7 +1,6 @@
 package loadcmd
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -97,40 +96,28 @@ func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
 	require.Contains(t, s.load(0, "trivet_key,a,trivet_value\n\"k\",\"1\",\"\"\n", "--key {trivet_key}"), "in place of the other columns")
 }
 
-// withoutTTLs makes a stream look like that of an earlier release. A member writes whole lines.
-type withoutTTLs struct{ http.ResponseWriter }
-
-func (w withoutTTLs) Write(p []byte) (int, error) {
-	return w.ResponseWriter.Write(bytes.ReplaceAll(p, []byte(`Z","ttl":`), []byte(`Z","xxx":`)))
-}
-
 func TestKeysKeepTheirTTLThroughExportAndLoad(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, ctx := cluster.Client(), t.Context()
 	var rows strings.Builder
-	const sessions = 6 * lookupRows // enough that, with an older member, the later TTLs come from the list of leases
+	const sessions = 6 * lookupRows
 	for i := range sessions {
 		fmt.Fprintf(&rows, `{"id":"%04d","ttl":%d}`+"\n", i, 3600+i)
 	}
 	status, _, stderr := loadRows(t, cluster, rows.String(), "--key", "s/{id}", "--ttl-column", "ttl")
 	require.Zero(t, status, stderr)
-	for _, run := range []struct {
-		format string
-		older  bool
-	}{{"jsonl", false}, {"csv", false}, {"csv", true}} {
+	for _, format := range []string{"jsonl", "csv"} {
 		var lookups atomic.Int64
 		member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(r.URL.Path, "/v1/leases") {
 				lookups.Add(1)
-			} else if run.older && r.URL.Query().Has("expiry") {
-				w = withoutTTLs{w}
 			}
 			cluster.Handler(0).ServeHTTP(w, r)
 		}))
-		status, file, stderr := exportRows(t, member.URL, "s/", "--format", run.format)
+		status, file, stderr := exportRows(t, member.URL, "s/", "--format", format)
 		member.Close()
 		require.Zero(t, status, stderr)
-		require.Equal(t, run.older, lookups.Load() > 0)
+		require.Zero(t, lookups.Load())
 		_, err := c.DeleteRange(ctx, client.Prefix("s/"))
 		require.NoError(t, err)
 		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}", "--ttl-column", "trivet_ttl")
@@ -153,7 +140,7 @@ func TestALeaseThatExpiresDuringAnExportDoesNotFailIt(t *testing.T) {
 		_, err = c.Put(ctx, "permanent", nil)
 		require.NoError(t, err)
 		pairs := []kvfile.Pair{{Key: []byte("rewritten"), Lease: 77}, {Key: []byte("permanent"), Lease: 78}, {Key: []byte("deleted"), Lease: 79}}
-		require.NoError(t, (&ttlFinder{c: c}).fill(ctx, pairs, false))
+		require.NoError(t, lookUpExpiry(ctx, c, pairs))
 		require.Equal(t, time.Hour, pairs[0].TTL)
 		require.WithinDuration(t, time.Now().Add(time.Hour), pairs[0].ExpiresAt, time.Minute)
 		require.Zero(t, pairs[1].ExpiresAt)

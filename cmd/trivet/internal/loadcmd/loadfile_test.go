@@ -159,13 +159,11 @@ func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 }
 
 func TestALoadStopsAndAsksToUpgradeAnOldCluster(t *testing.T) {
-	for _, refusal := range []*client.Error{{Code: "bad_request", Detail: "PutOp has an unknown field 9"}, {Code: "upgrading"}} {
-		l := &fileLoad{rows: &rowfile.Options{}}
-		err := l.record(kvfile.Pair{}, refusal)
-		require.Error(t, err)
-		_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))
-		require.Contains(t, said, "the cluster must be upgraded")
-	}
+	l := &fileLoad{rows: &rowfile.Options{}}
+	err := l.record(kvfile.Pair{}, &client.Error{Code: "upgrading"})
+	require.Error(t, err)
+	_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))
+	require.Contains(t, said, "the cluster must be upgraded")
 }
 
 func TestRejectedRowsDoNotKeepTheOthersFromLoading(t *testing.T) {

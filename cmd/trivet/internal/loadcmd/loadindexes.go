@@ -20,7 +20,7 @@ func (l *fileLoad) readyIndexes(ctx context.Context) (ready []client.IndexInfo) 
 		if l.rows != nil && !strings.HasPrefix(index.Prefix, l.rows.Key.Prefix()) && !strings.HasPrefix(l.rows.Key.Prefix(), index.Prefix) {
 			continue // this load writes no key under the index's prefix
 		}
-		if index.State == client.IndexReady && index.Total >= index.Documents+index.Skipped { // older members send no total
+		if index.State == client.IndexReady {
 			ready = append(ready, index)
 		}
 	}

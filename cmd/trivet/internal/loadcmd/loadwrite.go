@@ -7,7 +7,6 @@ import (
 	"hash/maphash"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 
 	"trivet/client"
@@ -320,9 +319,8 @@ func rejectsRow(err error) bool {
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
 }
 
-// needsUpgrade reports whether err means that the cluster's feature level, or a member's release, is too old
-// for a write. An older member rejects the write as a bad request with an unknown field.
+// needsUpgrade reports whether err means that the cluster's feature level is too low for a write.
 func needsUpgrade(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && (e.Code == "upgrading" || e.Code == "bad_request" && strings.Contains(e.Detail, "unknown field"))
+	return ok && e.Code == "upgrading"
 }

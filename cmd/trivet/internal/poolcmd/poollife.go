@@ -272,9 +272,7 @@ func (l *poolLife) enter(ctx context.Context, drained bool) (*client.PoolMember,
 	in.Drained = drained
 	for away := false; ; {
 		m, err := r.client.Pool(r.pool).Join(ctx, in)
-		// An older cluster rejects a drained join. Staying out of the pool has the same effect.
-		retry := errors.Is(err, client.ErrUnavailable) || drained && errors.Is(err, client.ErrBadRequest)
-		if ctx.Err() != nil || !retry {
+		if ctx.Err() != nil || !errors.Is(err, client.ErrUnavailable) {
 			return m, err
 		}
 		if !away {
