@@ -61,11 +61,9 @@ const (
 // member is unreachable or refuses the request, Lock returns [ErrUnavailable].
 //
 // If ctx is done or the client is closed during the wait, the request is removed from the queue in the
-// background, and Close waits for the removal. While any member runs Trivet's first version, removal happens
-// only when the request reaches the head of the queue. If the process or client stops before the removal, the
-// request may still be granted and then holds the lock until its TTL expires. Such requests expire after one
-// TTL, or 4 seconds if that is longer, so together they delay the lock by about that long; see also
-// [LeaveWithConnection].
+// background, and Close waits for the removal. If the process or client stops before the removal, the request
+// may still be granted and then holds the lock until its TTL expires. Such requests expire after one TTL, or 4
+// seconds if that is longer, so together they delay the lock by about that long; see also [LeaveWithConnection].
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
 	for _, o := range opts {
@@ -118,9 +116,6 @@ type acquisition struct {
 	leaves bool
 	// until is when the wait ends, unless the context ends first.
 	until time.Time
-	// noContinues is set if the cluster is too old to support the continues field. Each request then starts at the
-	// back of the queue.
-	noContinues bool
 	// served is when a member last served any request of the call; see request.served.
 	served time.Time
 }
@@ -138,8 +133,6 @@ func (a *acquisition) nextWait() time.Duration {
 	most := min(max(a.ttl, minLockRequestWait), maxLockRequestWait)
 	if a.leaves {
 		most = leavingWait
-	} else if a.noContinues {
-		most = maxLockRequestWait
 	}
 	return max(min(most, time.Until(a.until)), 0).Truncate(time.Millisecond)
 }
@@ -153,11 +146,7 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 		}
 		req := a.newRequest(a.nextWait(), deadline, before)
 		lock, err := req.run(ctx)
-		if before != nil && errors.Is(err, ErrBadRequest) {
-			a.noContinues = true
-			req = before // the earlier request is still queued, so resume it
-			lock, err = req.run(ctx)
-		} else if before != nil && req.failedEarly(err) {
+		if before != nil && req.failedEarly(err) {
 			before.undo() // req may have failed before taking over the earlier position
 		}
 		before = nil
@@ -280,7 +269,7 @@ func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
 		}
 		requestCtx, cancel = context.WithTimeout(ctx, least)
 		defer cancel()
-		if !k.leaves && !k.noContinues && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
+		if !k.leaves && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
 			requestCtx, cancel = k.untilContinued(requestCtx)
 			defer cancel()
 		}
@@ -353,7 +342,7 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 // the retry either reports that the position is gone or waits for the lock, which undo then releases.
 func (k *lockRequest) undo() {
 	requests := []*lockRequest{k}
-	if k.wait > 0 && !k.noContinues {
+	if k.wait > 0 {
 		requests = []*lockRequest{k.newRequest(time.Millisecond, false, k), k}
 	}
 	k.c.undos.start(max(lockRetryWindow-time.Since(k.began), k.c.cfg.Timeout), func(ctx context.Context) {

@@ -510,40 +510,6 @@ type unlocker func(context.Context) error
 
 func (u unlocker) Unlock(ctx context.Context) error { return u(ctx) }
 
-// In a cluster without `continues`, the first request waits to its end, and each next one starts at
-// the end of the queue.
-func TestLongLockWaitsWorkOnClustersWithoutTheContinuesField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		waits := map[string]time.Time{}
-		s := newLockScript(nil)
-		var refused int
-		s.acquire = func(r *http.Request, _ int) (*http.Response, error) {
-			key := r.Header.Get("Idempotency-Key")
-			if r.Context().Value(continuesKey{}) != "" {
-				refused++
-				return refusal(r, 400, "bad_request", "")
-			}
-			if waits[key].IsZero() {
-				waits[key] = time.Now().Add(5 * time.Minute)
-			}
-			select {
-			case <-time.After(time.Until(waits[key])):
-				return refuseLocked(r)
-			case <-r.Context().Done():
-				return nil, r.Context().Err()
-			}
-		}
-		c := s.open(t, "n1", "n2")
-		defer c.Close()
-		began := time.Now()
-		_, err := c.Lock(t.Context(), "l", client.WithWait(15*time.Minute), longRequests)
-		requireError(t, err, client.NotApplied, client.ErrLocked)
-		require.InDelta(t, 15*time.Minute, time.Since(began), float64(time.Second))
-		require.Len(t, waits, 3)
-		require.Equal(t, 1, refused, "it is not asked again")
-	})
-}
-
 // Dials that time out take as long as requests that wait at a member.
 func TestLockWithoutADeadlineFailsOnlyIfNoMemberCanBeReached(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, time.Hour} {

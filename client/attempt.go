@@ -51,10 +51,8 @@ type request struct {
 	// duplicates get the cached result. idempotent is set if applying it twice is harmless. noOverloadWait
 	// disables retries after an "overloaded" error.
 	identified, idempotent, noOverloadWait bool
-	// noUpgradeWait disables retries after an "upgrading" error, for a caller that has a fallback.
-	noUpgradeWait bool
-	// ownLog is set if the request reads a member's Raft log. If one member has compacted the entries, or is too
-	// old to serve its log, another may still serve them.
+	// ownLog is set if the request reads a member's Raft log. If one member has compacted the entries, another
+	// may still serve them.
 	ownLog bool
 	// bestEffort makes the request fail after one round if no member responds.
 	bestEffort bool

@@ -372,10 +372,9 @@ func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, err
 			b.maxPart = asked / 2
 			return true
 		}
-		if !r.retries(e) || e.Code == "upgrading" || a.unknown && e.resultCacheFull() && b.session.isFull() {
-			// Besides final errors, two retryable ones end the call, because retrying the batch would keep
-			// other calls waiting: "upgrading" may last for hours, and a write of unknown outcome cannot move
-			// out of its full session.
+		if !r.retries(e) || a.unknown && e.resultCacheFull() && b.session.isFull() {
+			// A write of unknown outcome cannot move out of its full session, so retrying it would keep other
+			// calls waiting.
 			a.err = e
 			final = append(final, a)
 			return false

@@ -109,8 +109,7 @@ func FieldOf(key, field string) FieldTarget { return FieldTarget{key, field} }
 // a string, number, boolean or null. Use json.Number for exact decimals. The other relational methods
 // are analogous.
 //
-// A time.Time is compared as an instant, as in an index. Below feature level 8 it is compared as
-// text, which is correct only for times with the same offset and number of digits.
+// A time.Time is compared as an instant, as in an index.
 func (t FieldTarget) Equal(v any) Compare          { return t.compare("==", v) }
 func (t FieldTarget) NotEqual(v any) Compare       { return t.compare("!=", v) }
 func (t FieldTarget) Less(v any) Compare           { return t.compare("<", v) }
@@ -119,12 +118,10 @@ func (t FieldTarget) Greater(v any) Compare        { return t.compare(">", v) }
 func (t FieldTarget) GreaterOrEqual(v any) Compare { return t.compare(">=", v) }
 
 // IsNull returns a comparison that is true if the field is missing or null, whereas Equal(nil) requires
-// an explicit null. It is false if the key is missing or the document is invalid. It requires feature
-// level 8.
+// an explicit null. It is false if the key is missing or the document is invalid.
 func (t FieldTarget) IsNull() Compare { return t.test("is_null") }
 
-// IsNotNull returns a comparison that is true if the field exists and is not null. It requires feature
-// level 8.
+// IsNotNull returns a comparison that is true if the field exists and is not null.
 func (t FieldTarget) IsNotNull() Compare { return t.test("is_not_null") }
 
 func (t FieldTarget) test(op string) Compare {

@@ -38,9 +38,6 @@
 //   - Elect a leader: [Client.Election].
 //   - Assign partitions to instances: [Client.Pool].
 //
-// Increment, Patch, Touch, [FieldOf], indexes and server-side queues need feature level 7. They fail with
-// [ErrUnavailable] during an upgrade to it, and with [ErrBadRequest] on older members.
-//
 // # Batching
 //
 // Concurrent calls are combined into batch requests, separately for reads and writes. A call is sent

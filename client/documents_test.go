@@ -100,7 +100,7 @@ func TestPatchMergesFieldsAndRejectsInvalidInput(t *testing.T) {
 }
 
 // A transaction is sent as protobuf, or as JSON if it has an idempotency key.
-func TestDocumentOperationsWorkOverProtobufAndJSON(t *testing.T) {
+func TestDocumentOperationsWorkWithAndWithoutAnIdempotencyKey(t *testing.T) {
 	for _, keyed := range []bool{false, true} {
 		alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 			ctx, q := t.Context(), c.Queue("q")

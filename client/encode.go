@@ -150,7 +150,7 @@ func (op *Op) proto() *trivetpb.Op {
 	case opTxn:
 		return op.txn.proto()
 	case opDelete:
-		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte(op.key), Prev: op.prev}}}
+		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte(op.key), Prev: op.prev, Precondition: op.condition.proto()}}}
 	case opDeleteRange:
 		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: op.keys.proto(), Prev: op.prev}}}
 	case opAdd:

@@ -35,8 +35,7 @@ var (
 	// guarantees that the write was not applied. Reads never return ErrUnknown.
 	ErrUnknown = errors.New("trivet: outcome unknown")
 
-	// ErrNotFound means that the key does not exist. Client.LogSave also returns it if the members do not
-	// support that call.
+	// ErrNotFound means that the key does not exist.
 	ErrNotFound = errors.New("trivet: not found")
 	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
 	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
@@ -269,7 +268,7 @@ type Error struct {
 	// Remaining is set for ErrOutOfBounds if the counter expires: the time until it does.
 	Remaining time.Duration
 	// Operation is the part of a transaction that failed, such as "then[1]" or, in a nested one,
-	// "else[0].then[2]". Key is its full key, if it has one. Both may be empty below feature level 8.
+	// "else[0].then[2]". Key is its full key, if it has one.
 	Operation, Key string
 	// Holder is set for ErrLocked if the response identified the holder.
 	Holder *LockHolder

@@ -28,9 +28,6 @@ type fake struct {
 	closed   int
 	// batches is the number of operations in each batch.
 	batches []int
-	// refuses returns the problem of an operation. It may be nil and may return nil, for no
-	// problem.
-	refuses func(*trivetpb.Op) *trivetpb.Problem
 }
 
 type fakeSession struct {
@@ -105,11 +102,6 @@ func (f *fake) respond(r *http.Request) *http.Response {
 
 // do applies one operation, with session deduplication.
 func (f *fake) do(req *trivetpb.BatchRequest, op *trivetpb.BatchOp) *trivetpb.Result {
-	if f.refuses != nil {
-		if p := f.refuses(op.Op); p != nil {
-			return &trivetpb.Result{Problem: p, Revision: f.revision}
-		}
-	}
 	if op.Seq == 0 || f.lenient {
 		return f.apply(op.Op)
 	}

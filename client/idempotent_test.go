@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/trivetpb"
 )
 
 // A write with an idempotency key is retried after any fault, unless the request itself is the cause.
@@ -86,7 +87,7 @@ func TestWriteWithAnIdempotencyKeyIsRetriedUntilItsDeadline(t *testing.T) {
 		c := s.open(t, "n1", "n2")
 		defer c.Close()
 		began := time.Now()
-		_, err := c.Add(t.Context(), "k", 1, client.WithIdempotencyKey("x"))
+		_, err := c.Put(t.Context(), "k", nil, client.WithIdempotencyKey("x"))
 		requireError(t, err, client.Unknown, context.DeadlineExceeded)
 		require.Equal(t, 10*time.Second, time.Since(began))
 		require.Equal(t, time.Second, s.at[1], "as long as any numbered write would wait")
@@ -98,10 +99,15 @@ func TestEveryWriteSendsItsGuardsAndIdempotencyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var header http.Header
 		var query string
-		body := putBody
+		mediaType, body := "application/json", putBody
+		batchOf := func(result *trivetpb.Result) {
+			result.Revision = 7
+			encoded, _ := (&trivetpb.BatchResponse{Revision: 7, Results: []*trivetpb.Result{result}}).MarshalVT()
+			mediaType, body = "application/x-protobuf", string(encoded)
+		}
 		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			header, query = r.Header, r.URL.RawQuery
-			return response(r, 200, "application/json", body), nil
+			return response(r, 200, mediaType, body), nil
 		}}
 		c := s.open(t, "n1")
 		defer c.Close()
@@ -116,15 +122,15 @@ func TestEveryWriteSendsItsGuardsAndIdempotencyKey(t *testing.T) {
 		check(err)
 		require.Contains(t, query, "lease=5")
 		require.NotContains(t, query, "ttl")
-		body = `{"revision":7,"deleted":1}`
+		batchOf(&trivetpb.Result{Result: &trivetpb.Result_Delete{Delete: &trivetpb.DeleteResult{}}})
 		_, err = c.Delete(t.Context(), "k", key, guard, other)
 		check(err)
 		_, err = c.DeleteRange(t.Context(), client.All(), key, guard, other)
 		check(err)
-		body = `{"revision":7,"value":1}`
+		batchOf(&trivetpb.Result{Result: &trivetpb.Result_Add{Add: &trivetpb.AddResult{}}})
 		_, err = c.Add(t.Context(), "k", 1, key, guard, other)
 		check(err)
-		body = `{"revision":7,"succeeded":true,"results":[]}`
+		batchOf(&trivetpb.Result{Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{}}})
 		_, err = c.Txn().Commit(t.Context(), key, guard, other)
 		check(err)
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -23,7 +22,7 @@ type IndexSpec struct {
 	// Fields holds one to four fields, in sort order.
 	Fields []IndexField
 	// Strict makes a write fail with [ErrNotIndexable] if the index would skip the document, so that no
-	// query could find it. Missing and null fields remain allowed. Unique implies it. It needs feature level 9.
+	// query could find it. Missing and null fields remain allowed. Unique implies it.
 	Strict bool
 }
 
@@ -82,8 +81,7 @@ type IndexInfo struct {
 	// Documents counts the keys that have entries, and Skipped those that are invalid, oversized or have
 	// a field of the wrong type. Bytes is the index's share of the quota.
 	Entries, Documents, Skipped, Bytes uint64
-	// Total counts the keys under the prefix, and Scanned those that a running build has reached. Older
-	// members report Total only during a build.
+	// Total counts the keys under the prefix, and Scanned those that a running build has reached.
 	Scanned, Total uint64
 }
 
@@ -246,7 +244,7 @@ type indexSpecJSON struct {
 	Prefix   *string          `json:"prefix,omitempty"`
 	Prefix64 []byte           `json:"prefix64,omitempty"`
 	Unique   bool             `json:"unique"`
-	Strict   bool             `json:"strict,omitempty"` // omitted if false, because older members reject unknown fields
+	Strict   bool             `json:"strict,omitempty"`
 	Fields   []indexFieldJSON `json:"fields"`
 }
 
@@ -281,8 +279,7 @@ func decodeIndex(a *response, info *IndexInfo) error {
 func (j *indexJSON) info() IndexInfo {
 	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
 	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
-	info.Strict = j.Strict
-	info.Documents = cmp.Or(j.Documents, j.Entries) // older members have one entry per document
+	info.Strict, info.Documents = j.Strict, j.Documents
 	if j.Prefix != nil {
 		info.Prefix = *j.Prefix
 	}

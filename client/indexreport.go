@@ -2,11 +2,8 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"strconv"
-
-	"trivet/internal/trivetpb"
 )
 
 // IndexReport lists the documents that an index omits or cannot accept. The counts are complete even
@@ -62,14 +59,7 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 		return missing("revision")
 	}
 	if err := c.do(ctx, r); err != nil {
-		var refused *Error
-		if errors.As(err, &refused) && refused.Code == "not_found" { // either the index is missing, or an older member lacks the route
-			if _, err := c.Index(ctx, name, opts...); err != nil {
-				return IndexReport{}, err
-			}
-			err = refusal(r.op, trivetpb.Code_BAD_REQUEST, "the member does not support index reports: upgrade it")
-		}
-		return IndexReport{}, err
+		return IndexReport{}, notFoundAs(codeIndexNotFound, err)
 	}
 	report := IndexReport{
 		Revision: doc.Revision, Total: doc.Total, Skipped: doc.Skipped.keys(), Incomplete: doc.Incomplete.keys(),

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
@@ -118,47 +117,6 @@ func TestKeyRangesBecomeQueryParameters(t *testing.T) {
 		tt.keys.addTo(&q)
 		require.Equal(t, tt.want, q.String())
 	}
-}
-
-func TestTxnIsEncodedAsJSON(t *testing.T) {
-	txn := (&Client{}).Txn().
-		If(Absent("a"), Exists("b"), Unchanged(Item{Key: "c", ModRevision: 9}), ValueOf("d\xff").NotEqual([]byte("<\xff")),
-			LeaseOf("p/").OfPrefix().GreaterOrEqual(1), ValueOf("e").Equal(nil)).
-		Then(OpPut("a", nil, WithPrev(), WithTTL(90*time.Second)), OpPut("b", []byte("\xff"), WithLease(7)), OpAdd("n", 0), OpDelete("c"),
-			OpDeleteRange(All()), OpDeleteRange(Prefix("\xff"), WithPrev())).
-		Else(OpGet("a"), OpRange(Between("a", "b"), Limit(3), KeysOnly()), OpRange(From("a")), OpCount(Prefix("")),
-			OpTxn(new(Txn).If(Absent("a")).Then(OpGet("b")).Else(OpTxn(new(Txn)))),
-			OpRange(From("a"), AtRevision(1), SortByModRevision(), Reverse(), NoLimit(), MinModRevision(2), MaxModRevision(3), MinCreateRevision(4), MaxCreateRevision(5)))
-	got, err := txn.encode()
-	require.NoError(t, err)
-	require.Nil(t, txn.check("txn", 1))
-	require.JSONEq(t, `{
-		"if": [
-			{"key":"a","target":"version","op":"==","number":0},
-			{"key":"b","target":"version","op":">","number":0},
-			{"key":"c","target":"mod_revision","op":"==","number":9},
-			{"key64":"ZP8=","target":"value","op":"!=","value64":"PP8="},
-			{"prefix":"p/","target":"lease","op":">=","number":1},
-			{"key":"e","target":"value","op":"==","value":""}
-		],
-		"then": [
-			{"op":"put","key":"a","value":"","prev":true,"ttl":"1m30s"},
-			{"op":"put","key":"b","value64":"/w==","lease":7},
-			{"op":"add","key":"n","delta":0},
-			{"op":"delete","key":"c"},
-			{"op":"delete","start":""},
-			{"op":"delete","prefix64":"/w==","prev":true}
-		],
-		"else": [
-			{"op":"get","key":"a"},
-			{"op":"range","start":"a","end":"b","limit":3,"keys_only":true},
-			{"op":"range","start":"a"},
-			{"op":"range","prefix":"","count_only":true},
-			{"op":"txn","if":[{"key":"a","target":"version","op":"==","number":0}],"then":[{"op":"get","key":"b"}],"else":[{"op":"txn"}]},
-			{"op":"range","start":"a","revision":1,"sort":"mod_revision","order":"desc","all":true,
-				"min_mod_revision":2,"max_mod_revision":3,"min_create_revision":4,"max_create_revision":5}
-		]}`, string(got))
-	require.True(t, json.Valid(got))
 }
 
 // Endpoints in the forms in which people write them, alone or in a list.

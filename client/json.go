@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"unicode/utf8"
 )
 
 // JSON decoding accepts unknown fields, which a newer server may send. Most callers of decodeJSON check for
@@ -99,4 +100,60 @@ func (r *request) problem(n *node, a *response) *Error {
 	}
 	e.Node = nodeName(n, a.header)
 	return e
+}
+
+// bytesJSON returns b as text if it is valid UTF-8, and otherwise as bytes for the corresponding base64 field.
+func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
+	s := string(b)
+	if utf8.ValidString(s) {
+		return &s, nil
+	}
+	return nil, []byte(s)
+}
+
+func itemsOfJSON(l []itemJSON) ([]Item, error) {
+	items := make([]Item, len(l))
+	for i := range l {
+		var err error
+		if items[i], err = l[i].item(); err != nil {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+type itemJSON struct {
+	Key            *string `json:"key"`
+	Key64          []byte  `json:"key64"`
+	Value          *string `json:"value"`
+	Value64        []byte  `json:"value64"`
+	CreateRevision uint64  `json:"create_revision"`
+	ModRevision    uint64  `json:"mod_revision"`
+	Version        uint64  `json:"version"`
+	Lease          uint64  `json:"lease"`
+}
+
+// item converts j to an Item.
+func (j *itemJSON) item() (Item, error) {
+	it := Item{CreateRevision: j.CreateRevision, ModRevision: j.ModRevision, Version: j.Version, Lease: j.Lease}
+	switch {
+	case j.Key != nil:
+		it.Key = *j.Key
+	case len(j.Key64) > 0:
+		it.Key = string(j.Key64)
+	default:
+		return Item{}, missing("key")
+	}
+	switch {
+	case j.Value != nil:
+		it.Value = []byte(*j.Value)
+	case len(j.Value64) > 0:
+		it.Value = j.Value64
+	default:
+		return Item{}, missing("value")
+	}
+	if it.ModRevision == 0 || it.CreateRevision == 0 || it.Version == 0 {
+		return Item{}, errNoRevisions
+	}
+	return it, nil
 }

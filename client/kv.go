@@ -187,7 +187,7 @@ func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a delete")
 	}
 	if p.hasIdempotencyKey {
-		return c.deleteUnbatched(ctx, key, p)
+		return c.deleteKeyed(ctx, op, Op{kind: opDelete, key: key, params: p})
 	}
 	a := c.newCall(deleteCall, true)
 	a.key = key
@@ -202,7 +202,7 @@ func (c *Client) DeleteRange(ctx context.Context, keys KeyRange, opts ...WriteOp
 	op := "delete " + keys.String()
 	p := paramsOf(opts, WriteOption.toWrite)
 	if p.hasIdempotencyKey {
-		return c.deleteRangeUnbatched(ctx, keys, p)
+		return c.deleteKeyed(ctx, op, Op{kind: opDeleteRange, keys: keys, params: p})
 	}
 	a := c.newCall(deleteRangeCall, true)
 	a.keys = keys
@@ -210,6 +210,15 @@ func (c *Client) DeleteRange(ctx context.Context, keys KeyRange, opts ...WriteOp
 		return DeleteResult{}, e
 	}
 	return c.delete(ctx, a, &trivetpb.DeleteOp{Range: keys.proto()}, p)
+}
+
+// deleteKeyed sends a deletion that has an idempotency key.
+func (c *Client) deleteKeyed(ctx context.Context, name string, op Op) (DeleteResult, error) {
+	result, err := c.write(ctx, deleteCall, name, op, op.params)
+	if err != nil {
+		return DeleteResult{}, err
+	}
+	return deleteResultOf(result), nil
 }
 
 // delete sends a deletion in a batch.
@@ -234,7 +243,8 @@ func (c *Client) delete(ctx context.Context, a *call, op *trivetpb.DeleteOp, p *
 func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...WriteOption) (int64, error) {
 	p := paramsOf(opts, WriteOption.toWrite)
 	if p.hasIdempotencyKey {
-		return c.addUnbatched(ctx, key, delta, p)
+		result, err := c.write(ctx, addCall, "add to "+quoteShort(key), OpAdd(key, delta), p)
+		return result.GetAdd().GetValue(), err
 	}
 	a := c.newCall(addCall, true)
 	a.key = key

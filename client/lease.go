@@ -94,13 +94,30 @@ func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...Idempotency
 	if e := checkLeaseID(op, id); e != nil {
 		return DeleteResult{}, e
 	}
-	r := &request{op: op, method: http.MethodDelete, path: leasePath(id), wantsSession: true, kind: otherCall, key: op}
+	r := &request{op: op, method: http.MethodDelete, path: leasePath(id), write: true, wantsSession: true, kind: otherCall, key: op}
+	if e := r.identify(opts); e != nil {
+		return DeleteResult{}, e
+	}
 	var result DeleteResult
-	err := c.release(ctx, func(ctx context.Context) (err error) {
-		result, err = c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // All, because any key may be attached to the lease
-		return err
-	})
-	return result, err
+	r.decode = func(a *response) error {
+		var doc struct {
+			Revision uint64
+			Deleted  *uint64
+		}
+		if err := decodeJSON(a, &doc); err != nil {
+			return err
+		}
+		if doc.Revision == 0 || doc.Deleted == nil {
+			return missing("revision or deleted")
+		}
+		result = DeleteResult{Revision: doc.Revision, Deleted: *doc.Deleted, Replayed: a.replayed()}
+		return nil
+	}
+	if err := c.release(ctx, func(ctx context.Context) error { return c.do(ctx, r) }); err != nil {
+		return DeleteResult{}, err
+	}
+	c.caches.wroteKeys(All(), r.timeline, r.revision) // any key may be attached to the lease
+	return result, nil
 }
 
 // LeaseInfo returns a lease and its keys, or [ErrLeaseNotFound] if the lease does not exist.
@@ -216,14 +233,6 @@ func leaseText(id uint64) string {
 		return "0x" + strconv.FormatUint(id, 16)
 	}
 	return strconv.FormatUint(id, 10)
-}
-
-// leaseInJSON returns a lease ID for a JSON document: a number, or a hexadecimal string if it is too large.
-func leaseInJSON(id uint64) any {
-	if id > maxNumber {
-		return leaseText(id)
-	}
-	return id
 }
 
 func describeLease(id uint64) string { return "lease " + strconv.FormatUint(id, 10) }

@@ -139,7 +139,7 @@ func (l *listing) want(most int) int {
 }
 
 // firstPart fetches the first part in a batch. It returns nil if the list must be sent unbatched, for example
-// because an older server does not truncate parts and the result was too large.
+// because the result was too large.
 func (l *listing) firstPart(ctx context.Context) (*listPage, error) {
 	a := l.c.newCall(listCall, false)
 	a.keys, a.keysOnly = l.keys, l.keysOnly

@@ -17,10 +17,9 @@ import (
 // one minute) has elapsed, or after about 16 MiB. To continue, call it with the index after the
 // last entry.
 //
-// It returns [ErrCompacted] if no responding member still has the entry, [ErrFutureRevision] if
-// fromIndex is more than one past the end of the log, and [ErrNotFound] if the members are too old
-// to support the call. After an error, the output may end with a partial entry; the preceding
-// entries are valid.
+// It returns [ErrCompacted] if no responding member still has the entry, and [ErrFutureRevision] if
+// fromIndex is more than one past the end of the log. After an error, the output may end with a partial
+// entry; the preceding entries are valid.
 func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Duration, w io.Writer) error {
 	r := &request{
 		op: "read the log", method: http.MethodGet, path: logPath, header: http.Header{"Accept": {octetStream}},
@@ -35,19 +34,12 @@ func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Durati
 	r.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
 		s, e := c.openStream(ctx, n, r, timeout, wait+snapshotIdle, octetStream)
 		if e != nil {
-			if e.Status == http.StatusNotFound {
-				e.Retryable = true // another member may run a newer release
-			}
 			return e
 		}
 		defer s.close()
 		return c.copyStream(r, n, s, w, nil)
 	}
-	err := c.do(ctx, r)
-	if e, ok := err.(*Error); ok && e.Code == "not_found" {
-		e.causes = append(e.causes, ErrNotFound)
-	}
-	return err
+	return c.do(ctx, r)
 }
 
 // copyStream copies the stream to the caller's writer.

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"trivet/internal/adminjson"
-	"trivet/internal/trivetpb"
 )
 
 // The calls that add, remove, promote and demote members are declarative: they succeed if the membership is
@@ -43,32 +42,18 @@ func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMem
 // RemoveMember removes a member, which may be the leader, and reports whether it was in the
 // cluster. The removed member shuts down.
 func (c *Client) RemoveMember(ctx context.Context, id string) (bool, error) {
-	changed, _, err := c.changeMember(ctx, "remove member ", http.MethodDelete, id, "")
-	return changed, err
-}
-
-// RemoveKnownMember is like RemoveMember but detects mistyped IDs. It returns an error with the
-// code not_found unless the member exists or was removed in the last ten minutes. On older clusters
-// it behaves like RemoveMember.
-func (c *Client) RemoveKnownMember(ctx context.Context, id string) (bool, error) {
-	changed, unknown, err := c.changeMember(ctx, "remove member ", http.MethodDelete, id, "")
-	if err == nil && unknown {
-		return false, refusal("remove member "+strconv.Quote(id), trivetpb.Code_NOT_FOUND, "there is no member %s", id)
-	}
-	return changed, err
+	return c.changeMember(ctx, "remove member ", http.MethodDelete, id, "")
 }
 
 // PromoteMember promotes a replica to voter once it has caught up, and reports whether the role
 // changed.
 func (c *Client) PromoteMember(ctx context.Context, id string) (bool, error) {
-	changed, _, err := c.changeMember(ctx, "promote member ", http.MethodPost, id, "/promote")
-	return changed, err
+	return c.changeMember(ctx, "promote member ", http.MethodPost, id, "/promote")
 }
 
 // DemoteMember demotes a voter to replica and reports whether the role changed.
 func (c *Client) DemoteMember(ctx context.Context, id string) (bool, error) {
-	changed, _, err := c.changeMember(ctx, "demote member ", http.MethodPost, id, "/demote")
-	return changed, err
+	return c.changeMember(ctx, "demote member ", http.MethodPost, id, "/demote")
 }
 
 // TransferLeadership transfers leadership to the given voter, or to the most suitable one if the ID
@@ -88,10 +73,10 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) (leader stri
 	return doc.Leader, err
 }
 
-func (c *Client) changeMember(ctx context.Context, what, method, id, suffix string) (changed, unknown bool, err error) {
+func (c *Client) changeMember(ctx context.Context, what, method, id, suffix string) (changed bool, err error) {
 	var doc adminjson.MemberChanged
 	err = c.changeMembers(ctx, what+strconv.Quote(id), method, membersPath+"/"+url.PathEscape(id)+suffix, nil, &doc)
-	return doc.Changed, doc.UnknownMember, err
+	return doc.Changed, err
 }
 
 func (c *Client) changeMembers(ctx context.Context, op, method, path string, body []byte, into any) error {

@@ -46,17 +46,7 @@ func testMembership(t *testing.T, cluster *trivettest.Cluster) {
 		require.NoError(t, err)
 		require.Equal(t, want, removed)
 	}
-	removed, err := c.RemoveKnownMember(ctx, "r1") // it was a member
-	require.NoError(t, err)
-	require.False(t, removed)
-	for ; ; time.Sleep(10 * time.Millisecond) { // a new cluster takes a second to raise its feature level
-		if _, err = c.RemoveKnownMember(ctx, "R1"); err != nil {
-			break
-		}
-	}
-	requireError(t, err, client.NotApplied, client.ErrBadRequest)
-	require.ErrorContains(t, err, `remove member "R1": not_found: there is no member R1`)
-	removed, err = c.RemoveMember(ctx, "R1")
+	removed, err := c.RemoveMember(ctx, "R1")
 	require.NoError(t, err)
 	require.False(t, removed)
 	for _, id := range []string{"n1", "n2", "n3"} {

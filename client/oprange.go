@@ -100,36 +100,3 @@ func (op *Op) rangeProto() *trivetpb.RangeOp {
 		MinModRevision: s.minMod, MaxModRevision: s.maxMod, MinCreateRevision: s.minCreate, MaxCreateRevision: s.maxCreate,
 	}
 }
-
-// rangeOptionsJSON holds the JSON fields that are specific to a range operation.
-type rangeOptionsJSON struct {
-	Limit             int    `json:"limit,omitempty"`
-	All               bool   `json:"all,omitempty"`
-	KeysOnly          bool   `json:"keys_only,omitempty"`
-	CountOnly         bool   `json:"count_only,omitempty"`
-	Revision          uint64 `json:"revision,omitempty"`
-	Sort              string `json:"sort,omitempty"`
-	Order             string `json:"order,omitempty"`
-	MinModRevision    uint64 `json:"min_mod_revision,omitempty"`
-	MaxModRevision    uint64 `json:"max_mod_revision,omitempty"`
-	MinCreateRevision uint64 `json:"min_create_revision,omitempty"`
-	MaxCreateRevision uint64 `json:"max_create_revision,omitempty"`
-}
-
-// sortNames maps sort orders to their names in the JSON API.
-var sortNames = map[trivetpb.RangeOp_Sort]string{
-	trivetpb.RangeOp_VERSION: "version", trivetpb.RangeOp_CREATE_REVISION: "create_revision",
-	trivetpb.RangeOp_MOD_REVISION: "mod_revision", trivetpb.RangeOp_VALUE: "value",
-}
-
-func (op *Op) rangeJSON() rangeOptionsJSON {
-	s := op.selected()
-	j := rangeOptionsJSON{
-		Limit: op.limit, All: op.noLimit, KeysOnly: op.keysOnly, CountOnly: op.kind == opCount, Revision: op.revision, Sort: sortNames[s.sort],
-		MinModRevision: s.minMod, MaxModRevision: s.maxMod, MinCreateRevision: s.minCreate, MaxCreateRevision: s.maxCreate,
-	}
-	if op.reverse {
-		j.Order = "desc"
-	}
-	return j
-}

@@ -258,7 +258,7 @@ func WithLease(id uint64) LeaseOption {
 // WithExpiresAt deletes the key at t unless it is overwritten. Unlike a TTL, this deadline is not postponed by
 // outages or restores: no linearizable read or condition sees the key once the clocks of a majority of voters
 // have reached it. A time in the past expires the key at once; the zero time is an error. It replaces an
-// earlier WithLease, WithTTL or KeepLease, and needs feature level 8.
+// earlier WithLease, WithTTL or KeepLease.
 func WithExpiresAt(t time.Time) LeaseOption {
 	ms, _ := units.DeadlineMS(t) // an invalid time yields 0, which checkLease rejects
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.expiresAtMS, p.hasExpiresAt = ms, true }}
@@ -329,9 +329,7 @@ func WithOwnership(pool string, partition int, token uint64) GuardOption {
 // set, and a different write with the same key fails with [ErrIdempotencyKeyReused]. The client retries such a
 // write even if its outcome is unknown, and the caller may retry it after [ErrUnknown].
 //
-// The cluster keeps each result in memory for that time, which adds up at high write rates. A transaction with
-// an idempotency key is sent as JSON of at most 16 MiB, in which binary values grow by a third and each control
-// character takes six bytes.
+// The cluster keeps each result in memory for that time, which adds up at high write rates.
 func WithIdempotencyKey(key string) IdempotencyOption {
 	return IdempotencyOption{func(p *params) { p.idempotencyKey, p.hasIdempotencyKey = key, true }}
 }
@@ -363,10 +361,10 @@ type params struct {
 	runAt      time.Time
 	group      string
 	unique     string
+	nack       nack
 
 	hasLease, hasTTL bool
 	keepLease        bool
-	inheritsLease    bool // lease is the one that the key already has
 	hasExpiresAt     bool
 	expiresAtMS      uint64
 	lease            uint64

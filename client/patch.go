@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"unicode/utf8"
 
-	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
 )
 
@@ -68,9 +67,6 @@ func OpPatch(key string, patch []byte, fields ...FieldOption) Op {
 func patchOp(key string, patch []byte, p *params) Op {
 	if len(patch) > 0 && !json.Valid(patch) {
 		return Op{invalid: refusal("patch "+quoteShort(key), trivetpb.Code_BAD_REQUEST, "the patch is not valid JSON: %v", json.Unmarshal(patch, new(json.RawMessage)))}
-	}
-	if fault := jsondoc.PatchFault(patch); len(patch) > 0 && fault != "" { // checked here, because older members would apply such a patch
-		return Op{invalid: refusal("patch "+quoteShort(key), trivetpb.Code_BAD_REQUEST, "%s", fault)}
 	}
 	for _, add := range p.increments {
 		if e := checkField("patch "+quoteShort(key), add.Field); e != nil {

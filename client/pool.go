@@ -206,16 +206,12 @@ func (p *Pool) Describe(ctx context.Context) (PoolStatus, error) {
 	return p.describe(ctx, p.request("describe", http.MethodGet, ""))
 }
 
-// describeAt is like Describe, but the result may contain only the instances that have the given ID or address.
+// describeAt is like Describe, but the result contains only the instances that have the given ID or address.
 func (p *Pool) describeAt(ctx context.Context, id, address string) (PoolStatus, error) {
 	r := p.request("describe", http.MethodGet, "")
 	r.query.add("instance", id)
 	r.query.add("address", address)
-	status, err := p.describe(ctx, r)
-	if errors.Is(err, ErrBadRequest) { // the member is too old to select instances
-		return p.Describe(ctx)
-	}
-	return status, err
+	return p.describe(ctx, r)
 }
 
 func (p *Pool) describe(ctx context.Context, r *request) (PoolStatus, error) {

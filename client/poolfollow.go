@@ -7,11 +7,8 @@ import (
 	"time"
 )
 
-// FollowerReport is the progress of a follower, such as a load balancer. See [Pool.Report].
+// FollowerReport describes the requests that a follower, such as a load balancer, has in flight. See [WithReport].
 type FollowerReport struct {
-	// Revision is the latest revision that the follower has applied with no requests in flight at any
-	// drained instance.
-	Revision uint64 `json:"revision"`
 	// Applied is the latest revision that the follower has applied. Busy lists the IDs of the draining
 	// instances at which the follower has requests in flight. A drain that began at or before Applied waits for
 	// this follower only if the instance is in Busy.
@@ -30,24 +27,26 @@ type DownInstance struct {
 	Reason   string `json:"reason"`
 }
 
-// Follow records that a follower has applied all changes up to a revision. A drain completes only when all
-// followers have applied the revision at which it began. The follower expires unless Follow is called again
-// within ttl, which ranges from one second to ten years.
-func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration) error {
-	return p.putFollower(ctx, id, FollowerReport{Revision: revision}, ttl)
-}
+// FollowerOption is an option for Pool.Follow: WithReport.
+type FollowerOption struct{ report FollowerReport }
 
-// Report is like Follow, but sends a full [FollowerReport], which keeps one drain from delaying another. If the
-// member rejects the report, as older versions do, only report.Revision is recorded.
-func (p *Pool) Report(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
-	err := p.putFollower(ctx, id, report, ttl)
-	if errors.Is(err, ErrBadRequest) || errors.Is(err, ErrTooLarge) {
-		return p.Follow(ctx, id, report.Revision, ttl)
+// WithReport adds the details of a follower's progress, which keep one drain from delaying another. A report
+// that exceeds the member's size limit is omitted.
+func WithReport(report FollowerReport) FollowerOption { return FollowerOption{report} }
+
+// Follow records that a follower has applied all changes up to a revision, and has no requests in flight at any
+// drained instance. A drain completes only when all followers have applied the revision at which it began. The
+// follower expires unless Follow is called again within ttl, which ranges from one second to ten years.
+func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration, opts ...FollowerOption) error {
+	if len(opts) > 0 {
+		if err := p.putFollower(ctx, id, revision, ttl, opts[len(opts)-1].report); !errors.Is(err, ErrTooLarge) {
+			return err
+		}
 	}
-	return err
+	return p.putFollower(ctx, id, revision, ttl, FollowerReport{})
 }
 
-func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
+func (p *Pool) putFollower(ctx context.Context, id string, revision uint64, ttl time.Duration, report FollowerReport) error {
 	r := p.request("follow "+quoteShort(id)+" of", http.MethodPut, "/followers/"+escaped(id))
 	// A retry that arrives after a later call is harmless, because it claims an older revision.
 	r.write, r.idempotent = true, true
@@ -56,9 +55,10 @@ func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport
 	}
 	p.c.warnIfUnitless(ttl)
 	r.setJSON(struct {
+		Revision uint64 `json:"revision"`
 		FollowerReport
 		TTL string `json:"ttl"`
-	}{report, roundTTL(ttl).String()})
+	}{revision, report, roundTTL(ttl).String()})
 	var doc struct {
 		ID string `json:"id"`
 	}

@@ -73,7 +73,7 @@ type PoolTransport struct {
 	targets targets
 	// inFlight counts the requests in flight by the fencing token of their partition.
 	inFlight map[uint64]int
-	// applied and settled are reported as FollowerReport.Applied and FollowerReport.Revision.
+	// applied is reported as FollowerReport.Applied, and settled as the revision of Pool.Follow.
 	applied, settled uint64
 	// changed is closed and replaced when routes changes.
 	changed chan struct{}
@@ -138,7 +138,8 @@ func (t *PoolTransport) follow() {
 func (t *PoolTransport) keepReporting() {
 	for t.life.Err() == nil {
 		ctx, cancel := context.WithTimeout(t.life, transportTTL/3)
-		err := t.p.Report(ctx, t.id, t.report(), transportTTL)
+		settled, report := t.report()
+		err := t.p.Follow(ctx, t.id, settled, transportTTL, WithReport(report))
 		t.mu.Lock()
 		t.reportErr = err
 		t.mu.Unlock()
@@ -150,7 +151,7 @@ func (t *PoolTransport) keepReporting() {
 	}
 }
 
-func (t *PoolTransport) report() FollowerReport {
+func (t *PoolTransport) report() (settled uint64, _ FollowerReport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := FollowerReport{Applied: t.applied, Moving: []int{}}
@@ -167,8 +168,7 @@ func (t *PoolTransport) report() FollowerReport {
 	if len(r.Busy) == 0 {
 		t.settled = t.applied
 	}
-	r.Revision = t.settled
-	return r
+	return t.settled, r
 }
 
 // notify signals a channel of capacity 1 without blocking.

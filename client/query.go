@@ -97,8 +97,7 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	return page, nil
 }
 
-// encode returns the query as JSON. It omits unset fields, because older members reject fields that they do not
-// know.
+// encode returns the query as JSON.
 func (q Query) encode() ([]byte, error) {
 	if !utf8.ValidString(q.Prefix) {
 		return nil, errors.New("the prefix is not valid UTF-8")
@@ -153,7 +152,7 @@ func queryPageOf(a *response) (Page[Item], error) {
 	if doc.Revision == 0 {
 		return Page[Item]{}, missing("revision")
 	}
-	items, err := itemsJSON(doc.Items).items(false)
+	items, err := itemsOfJSON(doc.Items)
 	return Page[Item]{items, doc.Next, doc.Revision, doc.Count}, err
 }
 

@@ -2,9 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"math/rand/v2"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -88,19 +85,18 @@ func (o IdempotencyOption) toEnqueue(p *params) { o.set(p) }
 func Delay(d time.Duration) DelayOption { return DelayOption{func(p *params) { p.delay = d }} }
 
 // RunAt makes a job ready at t, or at once if t has passed. Unlike a [Delay], the time is not postponed by
-// outages or restores. RunAt cannot be combined with Delay, and requires feature level 8.
+// outages or restores. RunAt cannot be combined with Delay.
 func RunAt(t time.Time) DelayOption { return DelayOption{func(p *params) { p.runAt = t }} }
 
 // Group makes a job wait for the earlier jobs of the same group, including their retries, while other
 // groups proceed. A job with a Delay or RunAt joins its group only when it is due. The name is UTF-8
-// text of up to 256 bytes; "" is no group. Groups require feature level 8.
+// text of up to 256 bytes; "" is no group.
 func Group(name string) DelayOption { return DelayOption{func(p *params) { p.group = name }} }
 
 // Unique deduplicates jobs by key. If a job with the same key has not been delivered yet, nothing is enqueued
 // and that job's ID is returned; the job keeps its payload, group and schedule. A running job does not count as
 // a duplicate, because it started before this enqueue. To keep the new job from overlapping with the running
-// one, also use the key as the [Group]. The key is UTF-8 text of up to 256 bytes; "" means no key. Unique
-// requires feature level 9.
+// one, also use the key as the [Group]. The key is UTF-8 text of up to 256 bytes; "" means no key.
 func Unique(key string) DelayOption { return DelayOption{func(p *params) { p.unique = key }} }
 
 func delayMS(d time.Duration) uint64 {
@@ -136,7 +132,7 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
-	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) { // JSON encoding would alter invalid UTF-8
+	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) {
 		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
 	}
 	if p.runAt.After(time.UnixMilli(0)) {
@@ -144,39 +140,3 @@ func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	}
 	return q.op(opEnqueue, &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: m}})
 }
-
-// Push appends a job and returns its ID, even with [ErrUnknown]. The job is ordered after all jobs
-// whose Push has already returned, on any client.
-//
-// Deprecated: Use [Queue.Enqueue], which needs one round trip and delivers in commit order. Push
-// remains for clusters that do not support Enqueue yet.
-func (q *Queue) Push(ctx context.Context, job []byte) (id string, err error) {
-	if e := q.check("push to queue " + quoteShort(q.name)); e != nil {
-		return "", e
-	}
-	// The read updates the client's revision, on which the ID is based.
-	if _, err := q.c.Get(ctx, q.jobs()); err != nil && !errors.Is(err, ErrNotFound) {
-		return "", err
-	}
-	id = q.newID()
-	_, err = q.push(id, job).Commit(ctx)
-	return id, err
-}
-
-// OpPush returns an operation that appends a job atomically with the rest of a transaction. The job
-// is ordered after all jobs that this client has observed.
-//
-// Deprecated: Use [Queue.OpEnqueue]. OpPush generates a random ID, so its jobs are not delivered in
-// commit order, and its transaction cannot be rebuilt and retried with the same idempotency key.
-func (q *Queue) OpPush(job []byte) Op {
-	if e := q.check("push to queue " + quoteShort(q.name)); e != nil {
-		return Op{invalid: e}
-	}
-	return OpTxn(q.push(q.newID(), job))
-}
-
-func (q *Queue) push(id string, job []byte) *Txn {
-	return q.c.Txn().Then(OpPut(q.data()+id, job), OpPut(q.jobs()+id, nil))
-}
-
-func (q *Queue) newID() string { return fmt.Sprintf("%016x-%016x", q.c.Revision(), rand.Uint64()) }

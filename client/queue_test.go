@@ -20,18 +20,18 @@ func TestAQueueIsFirstInFirstOut(t *testing.T) {
 		clients[i] = open(t, client.Config{Endpoints: endpoints(t)})
 	}
 	name := t.Name()
-	_, err := clients[0].Queue(name).TryTake(ctx)
+	_, err := clients[0].Queue(name).Receive(ctx, client.MaxWait(0))
 	require.ErrorIs(t, err, client.ErrNotFound)
 	const jobs = 100
 	var ids []string
 	for i := range jobs {
-		id, err := clients[i%len(clients)].Queue(name).Push(ctx, fmt.Append(nil, i))
+		id, err := clients[i%len(clients)].Queue(name).Enqueue(ctx, fmt.Append(nil, i))
 		require.NoError(t, err)
 		ids = append(ids, id)
 	}
 	q := clients[1].Queue(name)
 	for i := range jobs {
-		job, err := q.Take(ctx)
+		job, err := q.Receive(ctx)
 		require.NoError(t, err)
 		require.Equal(t, fmt.Sprint(i), string(job.Value()))
 		require.Equal(t, ids[i], job.ID())
@@ -66,7 +66,7 @@ func TestConcurrentWorkersCompleteEachJobExactlyOnce(t *testing.T) {
 		c := clients[i%len(clients)]
 		all.Go(func() {
 			for taken := 0; ; taken++ {
-				job, err := c.Queue(name).Take(working)
+				job, err := c.Queue(name).Receive(working)
 				if err != nil {
 					if working.Err() == nil {
 						failed <- err
@@ -118,15 +118,15 @@ func TestJobOfALostWorkerIsRedelivered(t *testing.T) {
 	ctx := within(t)
 	c, other := open(t, client.Config{Endpoints: endpoints(t)}), open(t, client.Config{Endpoints: endpoints(t)})
 	q := c.Queue(t.Name())
-	_, err := c.Txn().If(client.Absent(t.Name())).Then(client.OpPut(t.Name(), nil), q.OpPush([]byte("x"))).Commit(ctx)
+	_, err := c.Txn().If(client.Absent(t.Name())).Then(client.OpPut(t.Name(), nil), q.OpEnqueue([]byte("x"))).Commit(ctx)
 	require.NoError(t, err)
-	job, err := q.Take(ctx)
+	job, err := q.Receive(ctx)
 	require.NoError(t, err)
 	require.NoError(t, job.Err())
 
 	next := make(chan *client.Job, 1)
 	go func() {
-		job, err := other.Queue(t.Name()).Take(ctx)
+		job, err := other.Queue(t.Name()).Receive(ctx)
 		if err == nil {
 			next <- job
 		}
@@ -152,7 +152,7 @@ func TestJobOfALostWorkerIsRedelivered(t *testing.T) {
 
 	_, err = q.Enqueue(ctx, nil)
 	require.NoError(t, err)
-	job, err = q.Take(ctx)
+	job, err = q.Receive(ctx)
 	require.NoError(t, err)
 	require.NoError(t, job.Done(ctx))
 }
@@ -164,21 +164,21 @@ func TestQueuesRejectInvalidArguments(t *testing.T) {
 		q := c.Queue(name)
 		_, err := q.Enqueue(ctx, nil)
 		require.ErrorIs(t, err, client.ErrBadRequest)
-		_, err = q.Take(ctx)
+		_, err = q.Receive(ctx)
 		require.ErrorIs(t, err, client.ErrBadRequest)
 		_, err = c.Txn().Then(q.OpEnqueue(nil)).Commit(ctx)
 		require.ErrorIs(t, err, client.ErrBadRequest)
 	}
 	short, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
 	defer cancel()
-	_, err := c.Queue(t.Name()).Take(short)
+	_, err := c.Queue(t.Name()).Receive(short)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.NoError(t, c.Close())
-	_, err = c.Queue(t.Name()).Take(ctx)
+	_, err = c.Queue(t.Name()).Receive(ctx)
 	require.ErrorIs(t, err, client.ErrClosed)
 }
 
-// If a waiter abandons its claim, the job goes to the next waiter. TryTake never waits.
+// If a waiter abandons its claim, the job goes to the next waiter. MaxWait(0) never waits.
 func TestJobSurvivesACanceledReceiver(t *testing.T) {
 	ctx := within(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})
@@ -187,26 +187,26 @@ func TestJobSurvivesACanceledReceiver(t *testing.T) {
 		_, err := q.Enqueue(ctx, fmt.Append(nil, i))
 		require.NoError(t, err)
 	}
-	first, err := q.Take(ctx)
+	first, err := q.Receive(ctx)
 	require.NoError(t, err)
 	gone, cancel := context.WithCancel(ctx)
 	cancel()
 	for range 10 {
-		_, err := q.Take(gone)
+		_, err := q.Receive(gone)
 		require.ErrorIs(t, err, context.Canceled)
 	}
 	for range 3 {
-		job, err := q.TryTake(ctx)
+		job, err := q.Receive(ctx, client.MaxWait(0))
 		require.NoError(t, err)
 		require.NoError(t, job.Done(ctx))
 	}
 	waiting := make(chan *client.Job, 1)
 	go func() {
-		job, _ := q.Take(ctx)
+		job, _ := q.Receive(ctx)
 		waiting <- job
 	}()
 	for range 100 {
-		_, err = q.TryTake(ctx)
+		_, err = q.Receive(ctx, client.MaxWait(0))
 		require.ErrorIs(t, err, client.ErrNotFound)
 	}
 	require.NoError(t, first.Release(ctx))

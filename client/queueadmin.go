@@ -48,10 +48,9 @@ type QueueInfo struct {
 	QueueStats
 	// Blocked counts the jobs that wait for an earlier one of their [Group].
 	Blocked uint64
-	// OldestReady is how long the oldest ready job has waited, in whole seconds. It is 0 below feature
-	// level 8.
+	// OldestReady is how long the oldest ready job has waited, in whole seconds.
 	OldestReady time.Duration
-	// OldestBlocked is the same for blocked jobs, from level 9, and OldestBlockedGroup names that job's group.
+	// OldestBlocked is the same for blocked jobs, and OldestBlockedGroup names that job's group.
 	OldestBlocked      time.Duration
 	OldestBlockedGroup string
 	Paused             bool
@@ -130,7 +129,7 @@ func (j *queueJSON) info(name string, revision uint64) QueueInfo {
 }
 
 // Pause stops the delivery of jobs to all workers until [Queue.Resume]. Running jobs finish, and new ones can
-// be enqueued. It requires feature level 9.
+// be enqueued.
 func (q *Queue) Pause(ctx context.Context) error {
 	return q.set(ctx, "pause", &trivetpb.JobOp{Action: trivetpb.JobOp_PAUSE})
 }
@@ -141,8 +140,7 @@ func (q *Queue) Resume(ctx context.Context) error {
 }
 
 // SetDeadRetention makes the cluster delete each dead letter d after it died. Changing the retention restarts
-// it for existing dead letters. d is rounded like a [Delay], and 0 keeps dead letters, which is the default. It
-// requires feature level 9.
+// it for existing dead letters. d is rounded like a [Delay], and 0 keeps dead letters, which is the default.
 func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
 	if d < 0 {
 		return refusal("set the retention of queue "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
@@ -170,7 +168,7 @@ func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
 }
 
 // DeadLetter is a job that is no longer delivered, because it has used up its [MaxAttempts] or a worker marked
-// it dead with Nack.Dead or a [Permanent] error.
+// it dead with [AsDeadLetter] or a [Permanent] error.
 type DeadLetter struct {
 	ID       string
 	Value    []byte
@@ -211,64 +209,34 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 // Retry requeues a dead or delayed job at once and resets its attempts. It returns [ErrJobNotFound] if the
 // queue has no dead or delayed job with that ID.
 func (q *Queue) Retry(ctx context.Context, id string, opts ...WriteOption) error {
-	return q.change(ctx, trivetpb.JobOp_RETRY, id, "", 0, opts)
+	return q.change(ctx, trivetpb.JobOp_RETRY, id, "", opts)
 }
 
-// Delete deletes a job in any state. It returns [ErrJobNotFound] if the job does not exist. From feature
-// level 9, a running job keeps its [Group] blocked until its worker releases it or times out.
+// Delete deletes a job in any state. It returns [ErrJobNotFound] if the job does not exist. A running
+// job keeps its [Group] blocked until its worker releases it or times out.
 func (q *Queue) Delete(ctx context.Context, id string, opts ...WriteOption) error {
-	return q.change(ctx, trivetpb.JobOp_DELETE, id, "", 0, opts)
+	return q.change(ctx, trivetpb.JobOp_DELETE, id, "", opts)
 }
 
 // Ack deletes a job that was received elsewhere, identified by its [Job.ID] and [Job.Receipt]. It
 // returns [ErrJobLost] if the receipt is no longer valid. The receiver itself uses [Job.Done].
 func (q *Queue) Ack(ctx context.Context, id, receipt string, opts ...WriteOption) error {
-	return q.change(ctx, trivetpb.JobOp_ACK, id, receipt, 0, opts)
-}
-
-// Nack is like Ack, but returns the job to the queue after a [Delay], which may be 0.
-func (q *Queue) Nack(ctx context.Context, id, receipt string, delay time.Duration, opts ...WriteOption) error {
-	return q.change(ctx, trivetpb.JobOp_NACK, id, receipt, delay, opts)
-}
-
-// Nack describes an attempt that did not finish its job.
-type Nack struct {
-	// Delay is the time until the job is ready again, as in [Delay].
-	Delay time.Duration
-	// Error says why the attempt failed. The job keeps the first 1,024 bytes.
-	Error string
-	// Dead makes the job a dead letter. It cannot be combined with Delay or Refund.
-	Dead bool
-	// Refund excludes this attempt from the job's attempt count.
-	Refund bool
-}
-
-const maxJobErrorBytes = 1024
-
-// NackWith is like Nack, but accepts all the fields of a [Nack]. Fields other than Delay require feature level
-// 8.
-func (q *Queue) NackWith(ctx context.Context, id, receipt string, n Nack, opts ...WriteOption) error {
-	op := q.jobOp(trivetpb.JobOp_NACK, id, receipt, n.Delay)
-	if m := op.message.GetJob(); m != nil {
-		m.Error, m.Dead, m.Refund = []byte(n.Error[:min(len(n.Error), maxJobErrorBytes)]), n.Dead, n.Refund
-	}
-	_, err := q.c.write(ctx, jobCall, "nack "+q.jobName(id), op, paramsOf(opts, WriteOption.toWrite))
-	return err
+	return q.change(ctx, trivetpb.JobOp_ACK, id, receipt, opts)
 }
 
 // Extend is like Ack, but restarts the job's visibility timeout.
 func (q *Queue) Extend(ctx context.Context, id, receipt string, opts ...WriteOption) error {
-	return q.change(ctx, trivetpb.JobOp_EXTEND, id, receipt, 0, opts)
+	return q.change(ctx, trivetpb.JobOp_EXTEND, id, receipt, opts)
 }
 
-func (q *Queue) change(ctx context.Context, action trivetpb.JobOp_Action, id, receipt string, delay time.Duration, opts []WriteOption) error {
+func (q *Queue) change(ctx context.Context, action trivetpb.JobOp_Action, id, receipt string, opts []WriteOption) error {
 	name := strings.ToLower(action.String()) + " " + q.jobName(id)
-	_, err := q.c.write(ctx, jobCall, name, q.jobOp(action, id, receipt, delay), paramsOf(opts, WriteOption.toWrite))
+	_, err := q.c.write(ctx, jobCall, name, q.jobOp(action, id, receipt), paramsOf(opts, WriteOption.toWrite))
 	return notFoundAs(codeJobNotFound, err)
 }
 
-func (q *Queue) jobOp(action trivetpb.JobOp_Action, id, receipt string, delay time.Duration) Op {
-	m := &trivetpb.JobOp{Action: action, Queue: []byte(q.name), Id: []byte(id), Receipt: []byte(receipt), DelayMs: delayMS(delay)}
+func (q *Queue) jobOp(action trivetpb.JobOp_Action, id, receipt string) Op {
+	m := &trivetpb.JobOp{Action: action, Queue: []byte(q.name), Id: []byte(id), Receipt: []byte(receipt)}
 	return q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}})
 }
 

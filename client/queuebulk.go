@@ -61,7 +61,7 @@ func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, pre
 				still.If(Exists(q.data() + id))
 			}
 			ids = append(ids, id)
-			txn.Then(OpTxn(still.Then(q.jobOp(action, id, "", 0))))
+			txn.Then(OpTxn(still.Then(q.jobOp(action, id, ""))))
 		}
 		if len(ids) == 0 {
 			if after = last; len(items) < limit {

@@ -21,10 +21,8 @@ type Job struct {
 	group       string
 	// suspect is set if the job may have crashed its earlier workers.
 	suspect bool
-	// retrying is set by Work. Until it is canceled, Done and ReleaseWith keep retrying through outages.
+	// retrying is set by Work. Until it is canceled, Done and ReleaseAfter keep retrying through outages.
 	retrying context.Context
-	// byTxn is set if the job was claimed without server-side queues.
-	byTxn bool
 
 	// keeper extends the job's visibility timeout. lost is canceled when the keeper stops, unless unhook was
 	// called first, and when a watched job passes its local deadline.
@@ -54,7 +52,7 @@ var errAbandoned = errors.New("the job is no longer extended")
 // newJob starts extending a job that was claimed no earlier than sent.
 func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 	c := r.q.c
-	j := &Job{q: r.q, id: string(p.Id), receipt: string(p.Receipt), value: p.Value, attempt: int(p.Attempt), byTxn: r.fellBack}
+	j := &Job{q: r.q, id: string(p.Id), receipt: string(p.Receipt), value: p.Value, attempt: int(p.Attempt)}
 	j.group, j.suspect = string(p.Group), p.Suspect
 	if j.value == nil {
 		j.value = []byte{}
@@ -89,7 +87,7 @@ func (j *Job) ID() string { return j.id }
 func (j *Job) Value() []byte { return j.value }
 
 // Attempt returns the number of times the job has been delivered, including this one. Deliveries that were
-// released with Nack.Refund are not counted.
+// released with [WithRefund] are not counted.
 func (j *Job) Attempt() int { return j.attempt }
 
 // Group returns the job's [Group], or "".
@@ -164,7 +162,7 @@ func (j *Job) persist(ctx context.Context, end func() error) error {
 	for round := 0; ; round++ {
 		err := end()
 		if j.retrying == nil || j.retrying.Err() != nil || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrUnknown) ||
-			unsupported(err) || !j.q.c.retryPause(ctx, round, 0) {
+			!j.q.c.retryPause(ctx, round, 0) {
 			return err
 		}
 		if errors.Is(err, ErrSessionExpired) {
@@ -184,11 +182,7 @@ func (j *Job) commit(ctx context.Context, ops []Op) (err error) {
 			return nil
 		}
 	}
-	if j.byTxn {
-		err = j.doneByTxn(ctx, ops)
-	} else {
-		_, err = j.q.c.Txn().Then(j.OpDone()).Then(ops...).Commit(ctx)
-	}
+	_, err = j.q.c.Txn().Then(j.OpDone()).Then(ops...).Commit(ctx)
 	if errors.Is(err, ErrUnknown) {
 		j.unresolved = err
 	}
@@ -199,7 +193,7 @@ func (j *Job) commit(ctx context.Context, ops []Op) (err error) {
 // [Tx.Do]. The transaction fails with [ErrJobLost] if this worker no longer owns the job. If it does
 // not commit the operation, the worker must still end the job, for example with Release.
 func (j *Job) OpDone() Op {
-	op := j.q.jobOp(trivetpb.JobOp_ACK, j.id, j.receipt, 0)
+	op := j.q.jobOp(trivetpb.JobOp_ACK, j.id, j.receipt)
 	op.job = j
 	return op
 }
@@ -240,29 +234,25 @@ func (j *Job) end() {
 // after its visibility timeout. Like [Lock.Unlock], it works even if ctx has ended.
 func (j *Job) Release(ctx context.Context) error { return j.ReleaseAfter(ctx, 0) }
 
-// ReleaseAfter is like Release, but the job becomes ready only after a [Delay].
-func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
-	return j.ReleaseWith(ctx, Nack{Delay: delay})
-}
-
-// ReleaseWith is like Release, but accepts all the fields of a [Nack]. Below feature level 8, its Error is not
-// recorded.
-func (j *Job) ReleaseWith(ctx context.Context, n Nack) error {
-	if n.Dead && (n.Refund || n.Delay > 0) {
-		return refusal(j.q.jobName(j.id), trivetpb.Code_BAD_REQUEST, "Dead cannot be used with Refund or Delay")
+// ReleaseAfter is like Release, but the job becomes ready only after a [Delay], which may be 0.
+func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration, opts ...ReleaseOption) error {
+	n := paramsOf(opts, ReleaseOption.toNack).nack
+	n.delay = delay
+	if e := n.check(j.q.jobName(j.id)); e != nil {
+		return e
 	}
 	return j.q.c.release(ctx, func(ctx context.Context) error { return j.release(ctx, n) })
 }
 
-// release is ReleaseWith for a context that already includes a grace period.
-func (j *Job) release(ctx context.Context, n Nack) error {
+// release is ReleaseAfter for a context that already includes a grace period.
+func (j *Job) release(ctx context.Context, n nack) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done.Load() {
 		return j.lostError("job is already done")
 	}
 	j.abandoned.Store(true)
-	err := j.persist(ctx, func() error { return j.nack(ctx, n) })
+	err := j.persist(ctx, func() error { return j.q.nack(ctx, j.id, j.receipt, n, &noParams) })
 	if err == nil {
 		j.end()
 	}

@@ -42,9 +42,9 @@ func TestQueuePausesAndResumesAndDeadLettersExpireAfterRetention(t *testing.T) {
 			require.ErrorIs(t, err, client.ErrNotFound)
 		}
 		time.AfterFunc(time.Second, func() { _ = q.Resume(ctx) })
-		job, err := q.Take(ctx)
+		job, err := q.Receive(ctx)
 		require.NoError(t, err)
-		require.NoError(t, job.ReleaseWith(ctx, client.Nack{Dead: true}))
+		require.NoError(t, job.ReleaseAfter(ctx, 0, client.AsDeadLetter()))
 
 		require.NoError(t, q.SetDeadRetention(ctx, 10*time.Second))
 		time.Sleep(5 * time.Second)

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +19,6 @@ import (
 // lost response. If the queue is empty, it waits in a long poll, which proposes nothing.
 const (
 	defaultVisibility = 30 * time.Second
-	takeVisibility    = 10 * time.Second
 	maxReceiveJobs    = 100
 	// claimGrace is how long a claim may continue after it was canceled.
 	claimGrace = time.Second
@@ -54,7 +54,7 @@ func MaxAttempts(n int) ReceiveOption { return ReceiveOption{func(r *receiver) {
 func Ordered() ReceiveOption { return ReceiveOption{func(r *receiver) { r.ordered = true }} }
 
 // SkipSuspects makes a receive skip the jobs for which [Job.Suspect] would be true. It has no effect with
-// Ordered, and requires feature level 9.
+// Ordered.
 func SkipSuspects() ReceiveOption { return ReceiveOption{func(r *receiver) { r.skipSuspects = true }} }
 
 // MaxWait makes a receive return [ErrNotFound] if no job becomes ready within d, which may be 0.
@@ -69,7 +69,11 @@ func MaxWait(d time.Duration) ReceiveOption { return ReceiveOption{func(r *recei
 // arrives just as a wait is canceled or disconnected loses an attempt, and is redelivered after the timeout.
 // Most workers should use [Queue.Work], which avoids that at shutdown.
 func (q *Queue) Receive(ctx context.Context, opts ...ReceiveOption) (*Job, error) {
-	return onlyJob(q.ReceiveBatch(ctx, 1, opts...))
+	jobs, err := q.ReceiveBatch(ctx, 1, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return jobs[0], nil
 }
 
 // ReceiveBatch is like Receive, but claims up to limit jobs that are ready, at most 100 and 4 MiB.
@@ -82,31 +86,10 @@ func (q *Queue) ReceiveBatch(ctx context.Context, limit int, opts ...ReceiveOpti
 	return r.run(ctx)
 }
 
-// Take is Receive with a visibility timeout of ten seconds. Unlike Receive, it also works on
-// clusters that have no server-side queues yet.
-func (q *Queue) Take(ctx context.Context) (*Job, error) { return q.take(ctx, forever) }
-
-// TryTake is like Take, but returns [ErrNotFound] if no job is ready.
-func (q *Queue) TryTake(ctx context.Context) (*Job, error) { return q.take(ctx, 0) }
-
-func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
-	r := &receiver{q: q, op: "take from queue " + quoteShort(q.name), limit: 1, visibility: takeVisibility, wait: wait, fallback: true}
-	return onlyJob(r.run(ctx))
-}
-
-func onlyJob(jobs []*Job, err error) (*Job, error) {
-	if err != nil {
-		return nil, err
-	}
-	return jobs[0], nil
-}
-
 // queues is a client's state for receiving.
 type queues struct {
 	// polls counts the long polls in flight.
 	polls atomic.Int64
-	// fallbackUntil is the time, on the clock of Client.now, at which to check again for server-side queues.
-	fallbackUntil atomic.Int64
 
 	mu     sync.Mutex
 	byName map[string]*queueState
@@ -133,7 +116,7 @@ func (qs *queues) of(name string) *queueState {
 	return s
 }
 
-// receiver holds the options and state of one call that receives jobs, such as Receive, Take or Work.
+// receiver holds the options and state of one call that receives jobs, such as Receive or Work.
 type receiver struct {
 	q                     *Queue
 	op                    string
@@ -141,10 +124,7 @@ type receiver struct {
 	visibility, wait      time.Duration
 	givenVisibility       time.Duration // visibility before it was rounded
 	ordered, skipSuspects bool
-	// fallback permits claiming by transaction if the cluster has no server-side queues. fellBack is set if the
-	// last claim did so.
-	fallback, fellBack bool
-	// revision is the store's revision at the last claim or search. watch reports the changes after it.
+	// revision is the store's revision at the last claim. watch reports the changes after it.
 	revision uint64
 }
 
@@ -183,7 +163,7 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	} else {
 		jobs, err = r.claim(ctx)
 	}
-	for round := 0; errors.Is(err, ErrUnavailable) && !unsupported(err) && time.Now().Before(until) && r.q.c.retryPause(ctx, round, 0); round++ {
+	for round := 0; errors.Is(err, ErrUnavailable) && time.Now().Before(until) && r.q.c.retryPause(ctx, round, 0); round++ {
 		jobs, err = r.claim(ctx)
 	}
 	if len(jobs) == 0 && err == nil && r.wait > 0 {
@@ -237,17 +217,37 @@ func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err
 
 func (r *receiver) awaitOnce(ctx context.Context, wait time.Duration) ([]*Job, error) {
 	c := r.q.c
-	if !r.fellBack {
-		if c.queues.polls.Add(1) <= int64(c.cfg.MaxConnsPerNode/pollConnShare) {
-			defer c.queues.polls.Add(-1)
-			return r.poll(ctx, wait)
-		}
-		c.queues.polls.Add(-1)
+	if c.queues.polls.Add(1) <= int64(c.cfg.MaxConnsPerNode/pollConnShare) {
+		defer c.queues.polls.Add(-1)
+		return r.poll(ctx, wait)
 	}
+	c.queues.polls.Add(-1)
 	if err := r.watch(ctx, wait); err != nil {
 		return nil, err
 	}
 	return r.claim(ctx)
+}
+
+// watch returns when a job may have become ready since the last claim, or after wait.
+func (r *receiver) watch(ctx context.Context, wait time.Duration) error {
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	q := r.q
+	// The range includes delayed/, jobs/ and taken/.
+	for frame, err := range q.c.Watch(waiting, Between(q.prefix()+"delayed/", q.tries()), FromRevision(r.revision+1), WithResync()) {
+		if waiting.Err() != nil || frame.Kind == FrameReset {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		for _, e := range frame.Events {
+			if (e.Type == EventPut) == strings.HasPrefix(e.Item.Key, q.jobs()) {
+				return nil
+			}
+		}
+	}
+	return nil
 }
 
 // claim takes jobs without waiting. If ctx is canceled meanwhile, it still completes the claim and releases the
@@ -271,7 +271,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	}
 	var releases sync.WaitGroup
 	for _, job := range jobs {
-		releases.Go(func() { _ = job.release(finishing, Nack{Refund: true}) })
+		releases.Go(func() { _ = job.release(finishing, nack{refund: true}) })
 	}
 	releases.Wait()
 	return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
@@ -291,9 +291,6 @@ func withGracePeriod(parent context.Context, d time.Duration) (context.Context, 
 
 func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 	q, c := r.q, r.q.c
-	if r.fellBack = r.fallback && c.now() < time.Duration(c.queues.fallbackUntil.Load()); r.fellBack {
-		return r.claimByTxn(ctx)
-	}
 	op := q.op(opReceive, &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{
 		Queue: []byte(q.name), Limit: uint32(r.limit), VisibilityMs: uint64(r.visibility.Milliseconds()),
 		MaxAttempts: uint32(r.maxAttempts), Ordered: r.ordered, SkipSuspects: r.skipSuspects,
@@ -303,12 +300,8 @@ func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 		res, err := c.write(ctx, receiveCall, r.op, op, &noParams)
 		switch got := res.GetReceive(); {
 		case errors.Is(err, ErrUnknown):
-			q.releaseUnknown(err, nil)
+			q.releaseUnknown(err)
 			return nil, err
-		case r.fallback && unsupported(err):
-			c.queues.fallbackUntil.Store(int64(c.now() + fallbackPeriod))
-			r.fellBack = true
-			return r.claimByTxn(ctx)
 		case err != nil:
 			return nil, err
 		case len(got.Jobs) > 0 || got.Dead == 0: // if the claim only dead-lettered jobs, try again: ready ones may follow
@@ -341,17 +334,14 @@ func (r *receiver) confirmed(ctx context.Context, sent time.Time, list []*trivet
 }
 
 // releaseUnknown releases, in the background, the jobs that a claim of unknown outcome has taken. If that
-// fails, they are redelivered after the visibility timeout. byTxn is the job of a claimByTxn, or nil.
-func (q *Queue) releaseUnknown(claim error, byTxn *Job) {
+// fails, they are redelivered after the visibility timeout.
+func (q *Queue) releaseUnknown(claim error) {
 	_ = q.c.background(func() {
 		ctx, cancel := context.WithTimeout(q.c.ctx, time.Minute)
 		defer cancel()
 		res, _ := q.c.Resolve(ctx, claim)
-		if byTxn != nil && res.Applied {
-			_ = byTxn.nack(ctx, Nack{Refund: true})
-		}
 		for _, job := range res.received.GetJobs() {
-			_ = (&Job{q: q, id: string(job.Id), receipt: string(job.Receipt)}).nack(ctx, Nack{Refund: true})
+			_ = q.nack(ctx, string(job.Id), string(job.Receipt), nack{refund: true}, &noParams)
 		}
 	})
 }
@@ -362,7 +352,7 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	// the worker.
 	req := &request{
 		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
-		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkInterval: maxCheckPause, noUpgradeWait: r.skipSuspects,
+		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkInterval: maxCheckPause,
 	}
 	body := struct {
 		Limit        int    `json:"limit"`

@@ -11,7 +11,6 @@ import (
 
 	"trivet/client"
 	"trivet/internal/longtest"
-	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )
 
@@ -87,7 +86,7 @@ func TestAJobIsDelayedRetriedAndDeadLettered(t *testing.T) {
 		require.Equal(t, []client.DeadLetter{{ID: id, Value: []byte{0xff}, Attempts: 2}}, dead)
 
 		require.NoError(t, q.Retry(ctx, id))
-		job, err := q.TryTake(ctx)
+		job, err := q.Receive(ctx, client.MaxWait(0))
 		require.NoError(t, err)
 		require.Equal(t, 1, job.Attempt())
 		require.NoError(t, q.Extend(ctx, id, job.Receipt()))
@@ -113,26 +112,14 @@ func TestOrderedReceiveGetsNoJobWhileAWorkerHoldsTheFirstJob(t *testing.T) {
 	})
 }
 
-// withoutReceive makes a member reject receives as an unknown operation, as older releases do.
-func withoutReceive(batch *trivetpb.BatchRequest) {
-	for _, op := range batch.Ops {
-		if op.Op.GetReceive() != nil {
-			op.Op.Op = nil
-		}
-	}
-}
-
-// inEachMode runs a test with each way in which Take can claim and wait.
+// inEachMode runs a test with each way in which a receiver can wait.
 func inEachMode(t *testing.T, f func(t *testing.T, cluster *trivettest.Cluster, q *client.Queue)) {
-	for _, mode := range []string{"poll", "watch", "fallback"} {
+	for _, mode := range []string{"poll", "watch"} {
 		t.Run(mode, func(t *testing.T) {
 			alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {
 				cfg := cluster.Config()
-				switch mode {
-				case "watch":
+				if mode == "watch" {
 					cfg.MaxConnsPerNode = 3
-				case "fallback":
-					cfg.DialContext, cfg.Transport = nil, batchHook{cluster.Transport(), withoutReceive}
 				}
 				f(t, cluster, open(t, cfg).Queue("q"))
 			})
@@ -147,7 +134,7 @@ func TestWaitingWorkersOutlastAnOutage(t *testing.T) {
 		var wg sync.WaitGroup
 		for range workers {
 			wg.Go(func() {
-				job, err := q.Take(t.Context())
+				job, err := q.Receive(t.Context())
 				if err == nil {
 					err = job.Done(t.Context(), client.OpAdd("done", 1))
 				}
@@ -175,7 +162,7 @@ func TestJobThatCouldNotBeAckedOrReleasedIsRedelivered(t *testing.T) {
 		ids := []string{enqueue(t, q, ""), enqueue(t, q, ""), enqueue(t, q, "")}
 		var jobs []*client.Job
 		for range ids {
-			job, err := q.Take(ctx)
+			job, err := q.Receive(ctx, client.Visibility(10*time.Second))
 			require.NoError(t, err)
 			jobs = append(jobs, job)
 		}
@@ -188,7 +175,7 @@ func TestJobThatCouldNotBeAckedOrReleasedIsRedelivered(t *testing.T) {
 		require.Error(t, jobs[2].Done(canceled))
 		time.Sleep(12 * time.Second)
 		for _, id := range ids[1:] {
-			job, err := q.TryTake(ctx)
+			job, err := q.Receive(ctx, client.MaxWait(0))
 			require.NoError(t, err)
 			require.Equal(t, id, job.ID())
 		}

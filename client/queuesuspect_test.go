@@ -1,13 +1,8 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -49,51 +44,6 @@ func TestJobsThatTimedOutTwiceRunOneAtATimeAlongsideOtherJobs(t *testing.T) {
 		require.Equal(t, "suspect", <-started)
 		require.False(t, suspects.seen.Load())
 	})
-}
-
-// withoutSkip rejects skip_suspects, as an older member or a lower feature level does.
-type withoutSkip struct {
-	http.RoundTripper
-	status int
-	code   string
-}
-
-func (h withoutSkip) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path != "/v1/queues/q/receive" {
-		return h.RoundTripper.RoundTrip(r)
-	}
-	body, _ := io.ReadAll(r.Body)
-	_ = r.Body.Close()
-	r = r.Clone(r.Context())
-	r.Body = io.NopCloser(bytes.NewReader(bytes.Replace(body, []byte("skip_suspects"), []byte("unknown_field"), 1)))
-	res, err := h.RoundTripper.RoundTrip(r)
-	if err == nil && res.StatusCode == http.StatusBadRequest {
-		_ = res.Body.Close()
-		problem := fmt.Sprintf(`{"status":%d,"code":%q,"outcome":"not_applied"}`, h.status, h.code)
-		res.StatusCode, res.Body, res.ContentLength = h.status, io.NopCloser(strings.NewReader(problem)), int64(len(problem))
-	}
-	return res, err
-}
-
-func TestJobsThatTimedOutTwiceRunOneAtATimeOnOlderClusters(t *testing.T) {
-	for status, code := range map[int]string{400: "bad_request", 503: "upgrading"} {
-		alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
-			for range 3 {
-				enqueue(t, c.Queue("q"), "")
-			}
-			timeOutTwice(t, cluster)
-			cfg := cluster.Config()
-			cfg.DialContext, cfg.Transport = nil, withoutSkip{cluster.Transport(), status, code}
-			var suspects overlap
-			defer startWork(t, open(t, cfg).Queue("q"), func(ctx context.Context, job *client.Job) error {
-				defer suspects.enter()()
-				return lasting(time.Second)(ctx, job)
-			}, client.Concurrency(3))()
-			time.Sleep(5 * time.Second)
-			requireStats(t, c.Queue("q"), client.QueueStats{})
-			require.False(t, suspects.seen.Load())
-		})
-	}
 }
 
 func TestReceiveBatchReturnsRepeatedlyReleasedJobsTogether(t *testing.T) {

@@ -90,8 +90,7 @@ func (e permanentError) Unwrap() error { return e.error }
 //
 // Work runs one [Job.Suspect] at a time, and keeps its other slots busy. The next suspect waits at most for the
 // visibility timeout or 15 seconds, whichever is longer. That limit doubles with each attempt of the running
-// suspect after its third, and does not apply to its last. Below feature level 9, Work instead receives nothing
-// until the suspect has finished or the visibility timeout has passed.
+// suspect after its third, and does not apply to its last.
 //
 // Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster refuses its
 // first receive, or if its token is denied for a minute.
@@ -108,7 +107,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 		return e
 	}
 	w.skipSuspects = false
-	if w.fallback = !w.ordered; w.ordered {
+	if w.ordered {
 		w.concurrency = 1
 	}
 	w.claimed, w.running = make(chan struct{}, w.concurrency), make(chan struct{}, w.concurrency)
@@ -182,9 +181,8 @@ func (w *worker) receiveAll(ctx context.Context) error {
 		stalled := time.AfterFunc(workStall, func() {
 			w.log.Warn("trivet: the cluster is not responding; waiting for it", "queue", w.q.name)
 		})
-		besideSuspect := w.runsSuspect()
 		switch {
-		case besideSuspect:
+		case w.runsSuspect():
 			jobs, err = w.receiveOthers(receiving)
 		case idle:
 			jobs, err = w.await(receiving, time.Now().Add(workPoll))
@@ -203,8 +201,6 @@ func (w *worker) receiveAll(ctx context.Context) error {
 		switch {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
-		case besideSuspect && unsupported(err):
-			w.awaitSuspect(ctx)
 		case errors.Is(err, ErrClosed), !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)),
 			!deniedSince.IsZero() && time.Since(deniedSince) >= deniedFor:
 			return err
@@ -275,23 +271,11 @@ func (w *worker) runsSuspect() bool {
 	return w.suspect != nil
 }
 
-// receiveOthers receives jobs that are not suspects. It uses a poll instead of a batched claim, because an
-// older member would reject the whole batch for the unknown skip_suspects field.
+// receiveOthers receives jobs that are not suspects.
 func (w *worker) receiveOthers(ctx context.Context) ([]*Job, error) {
 	others := w.receiver
 	others.skipSuspects = true
 	return others.poll(ctx, suspectPoll)
-}
-
-// awaitSuspect waits for the running suspect job, on a cluster that cannot skip suspects. It waits for at most
-// the visibility timeout, so that a long job does not stall the worker.
-func (w *worker) awaitSuspect(ctx context.Context) {
-	select {
-	case <-w.suspect:
-	case <-ctx.Done():
-	case <-time.After(w.visibility):
-	}
-	w.suspect = nil
 }
 
 // exclusive reports whether other jobs must not start before the job's handler has returned.
@@ -321,13 +305,9 @@ func (w *worker) process(ctx context.Context, job *Job) {
 		freeClaimed()
 		return
 	}
-	var n Nack
+	var n nack
 	if err != nil {
 		n = w.nackFor(job, err, interrupted)
-	}
-	if job.byTxn && n.Delay > 0 { // without server-side queues there are no delays, so wait here
-		sleep(ctx, min(n.Delay, w.visibility))
-		n.Delay = 0
 	}
 	if w.full.Swap(false) {
 		w.q.c.batchers.writes.expect(2) // batch this job's outcome with the next claim
@@ -335,7 +315,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	freeClaimed()
 	if err == nil {
 		if err = job.Done(w.ending); errors.Is(err, ErrJobLost) && job.group != "" {
-			_ = job.nack(w.ending, Nack{Refund: true}) // a deleted job blocks its group until it is nacked
+			_ = w.q.nack(w.ending, job.id, job.receipt, nack{refund: true}, &noParams) // a deleted job blocks its group until it is nacked
 		}
 	} else {
 		err = job.release(w.ending, n)
@@ -351,9 +331,6 @@ func (w *worker) process(ctx context.Context, job *Job) {
 func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (interrupted bool, err error) {
 	if err := errors.Join(working.Err(), job.keeper.err(), job.lost.Err()); err != nil {
 		return true, err
-	}
-	if w.maxAttempts > 0 && job.attempt > w.maxAttempts { // server-side queues enforce this themselves
-		return false, errors.New("the job has used up its attempts")
 	}
 	job.held.Store(w.exclusive(job))
 	defer job.held.Store(false)
@@ -400,21 +377,21 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 	return held.Err() != nil, err
 }
 
-func (w *worker) nackFor(job *Job, err error, interrupted bool) Nack {
+func (w *worker) nackFor(job *Job, err error, interrupted bool) nack {
 	if interrupted {
-		return Nack{Refund: true}
+		return nack{refund: true}
 	}
-	n := Nack{Error: fmt.Sprint(err), Dead: errors.As(err, new(permanentError)) || w.maxAttempts > 0 && job.attempt >= w.maxAttempts}
+	n := nack{reason: fmt.Sprint(err), dead: errors.As(err, new(permanentError)) || w.maxAttempts > 0 && job.attempt >= w.maxAttempts}
 	log := w.log.With("queue", w.q.name, "job", job.id, "group", job.group, "attempt", job.attempt)
-	if n.Dead {
+	if n.dead {
 		log.Error("trivet: a job failed and becomes a dead letter", "error", err)
 		return n
 	}
-	n.Delay = w.firstBackoff
+	n.delay = w.firstBackoff
 	for range min(job.attempt-1, 64) {
-		n.Delay = min(2*n.Delay, w.maxBackoff)
+		n.delay = min(2*n.delay, w.maxBackoff)
 	}
-	n.Delay += rand.N(n.Delay/4 + 1)
-	log.Warn("trivet: a job failed", "retry_in", n.Delay.Round(time.Millisecond), "error", err)
+	n.delay += rand.N(n.delay/4 + 1)
+	log.Warn("trivet: a job failed", "retry_in", n.delay.Round(time.Millisecond), "error", err)
 	return n
 }

@@ -81,50 +81,40 @@ func hookedQueue(t *testing.T, cluster *trivettest.Cluster, edit func(*trivetpb.
 
 func TestWorkRetriesFailedJobsAndDeadLettersThemWithTheirErrors(t *testing.T) {
 	longtest.Skip(t)
-	for level := 6; level <= 8; level++ {
-		alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {
-			q := hookedQueue(t, cluster, func(batch *trivetpb.BatchRequest) {
-				for _, op := range batch.Ops {
-					if job := op.Op.GetJob(); level < 7 && (job != nil || op.Op.GetReceive() != nil) || level < 8 && job.GetError() != nil {
-						op.Op.Op = nil // refused, as by an older member
-					}
-				}
-			})
-			want := map[string]string{
-				"error": "3 boom", "panic": "3 panic: boom", "permanent": "1 invalid: boom",
-				"slow": "3 timed out after 1s: context deadline exceeded", "stuck": "3 timed out after 1s: the handler ignored its context",
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		q := c.Queue("q")
+		want := map[string]string{
+			"error": "3 boom", "panic": "3 panic: boom", "permanent": "1 invalid: boom",
+			"slow": "3 timed out after 1s: context deadline exceeded", "stuck": "3 timed out after 1s: the handler ignored its context",
+		}
+		for name := range want {
+			enqueue(t, q, name)
+		}
+		enqueue(t, q, "healthy")
+		failed := make(chan time.Time, 9)
+		stop := startWork(t, q, func(ctx context.Context, job *client.Job) error {
+			switch string(job.Value()) {
+			case "error":
+				failed <- time.Now()
+				return errors.New("boom")
+			case "panic":
+				panic("boom")
+			case "permanent":
+				return fmt.Errorf("invalid: %w", client.Permanent(errors.New("boom")))
+			case "slow":
+				<-ctx.Done()
+			case "stuck":
+				<-t.Context().Done()
 			}
-			for name := range want {
-				if enqueue(t, q, name); level < 8 {
-					want[name] = want[name][:2]
-				}
-			}
-			enqueue(t, q, "healthy")
-			failed := make(chan time.Time, 9)
-			stop := startWork(t, q, func(ctx context.Context, job *client.Job) error {
-				switch string(job.Value()) {
-				case "error":
-					failed <- time.Now()
-					return errors.New("boom")
-				case "panic":
-					panic("boom")
-				case "permanent":
-					return fmt.Errorf("invalid: %w", client.Permanent(errors.New("boom")))
-				case "slow":
-					<-ctx.Done()
-				case "stuck":
-					<-t.Context().Done()
-				}
-				return ctx.Err()
-			}, client.Concurrency(6), client.MaxAttempts(3), client.JobTimeout(time.Second))
-			time.Sleep(20 * time.Second)
-			stop()
-			require.Equal(t, want, deadLetters(t, q), "level %d", level)
-			requireStats(t, q, client.QueueStats{Dead: 5})
-			first, second, third := <-failed, <-failed, <-failed
-			require.Equal(t, []int{1, 2}, []int{int(second.Sub(first).Seconds()), int(third.Sub(second).Seconds())})
-		})
-	}
+			return ctx.Err()
+		}, client.Concurrency(6), client.MaxAttempts(3), client.JobTimeout(time.Second))
+		time.Sleep(20 * time.Second)
+		stop()
+		require.Equal(t, want, deadLetters(t, q))
+		requireStats(t, q, client.QueueStats{Dead: 5})
+		first, second, third := <-failed, <-failed, <-failed
+		require.Equal(t, []int{1, 2}, []int{int(second.Sub(first).Seconds()), int(third.Sub(second).Seconds())})
+	})
 }
 
 func TestWorkerShutdownDoesNotCountAsAJobAttempt(t *testing.T) {
@@ -140,7 +130,7 @@ func TestWorkerShutdownDoesNotCountAsAJobAttempt(t *testing.T) {
 		stop()
 		requireStats(t, q, client.QueueStats{Ready: 2})
 		for range 2 {
-			job, err := q.TryTake(t.Context())
+			job, err := q.Receive(t.Context(), client.MaxWait(0))
 			require.NoError(t, err)
 			require.Equal(t, 1, job.Attempt())
 		}
@@ -457,7 +447,7 @@ func TestDeleteDeadKeepsJobsDeadLetteredAfterTheCallStarted(t *testing.T) {
 		q := c.Queue("q")
 		fail := func() {
 			enqueue(t, q, "")
-			require.NoError(t, receive(t, q).ReleaseWith(t.Context(), client.Nack{Dead: true}))
+			require.NoError(t, receive(t, q).ReleaseAfter(t.Context(), 0, client.AsDeadLetter()))
 		}
 		fail()
 		var once sync.Once
@@ -473,10 +463,10 @@ func TestDeleteDeadKeepsAJobThatIsDeadLetteredAgain(t *testing.T) {
 		q := c.Queue("q")
 		enqueue(t, q, "")
 		job := receive(t, q)
-		require.NoError(t, job.ReleaseWith(t.Context(), client.Nack{Dead: true}))
+		require.NoError(t, job.ReleaseAfter(t.Context(), 0, client.AsDeadLetter()))
 		dieAgain := sync.OnceFunc(func() {
 			assert.NoError(t, q.Retry(t.Context(), job.ID()))
-			assert.NoError(t, receive(t, q).ReleaseWith(t.Context(), client.Nack{Dead: true}))
+			assert.NoError(t, receive(t, q).ReleaseAfter(t.Context(), 0, client.AsDeadLetter()))
 		})
 		deleted, err := hookedQueue(t, cluster, func(b *trivetpb.BatchRequest) {
 			if b.Ops[0].Op.GetTxn() != nil {

@@ -317,9 +317,9 @@ func (r *request) verdict(e *Error) verdict {
 	case e.Code == "locked":
 		// A retry could succeed once the lock is free, but the caller did not ask to wait.
 		return final
-	case e.Code == "overloaded" && r.noOverloadWait, e.Code == "upgrading" && r.noUpgradeWait:
+	case e.Code == "overloaded" && r.noOverloadWait:
 		return final
-	case r.ownLog && (e.Code == "compacted" || e.Code == "not_found"):
+	case r.ownLog && e.Code == "compacted":
 		return otherNode
 	case e.Code == "overloaded" && r.write:
 		// Any other member would forward the write to the same full queue.

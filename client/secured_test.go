@@ -47,10 +47,7 @@ type realmMember struct {
 }
 
 // newRealm starts a cluster of unsecured members.
-func newRealm(t testing.TB, members int) *realm { return newHeldRealm(t, members, 0) }
-
-// newHeldRealm is newRealm with a raftnode.Config.HoldLevel.
-func newHeldRealm(t testing.TB, members int, level uint64) *realm {
+func newRealm(t testing.TB, members int) *realm {
 	t.Helper()
 	dir := t.TempDir()
 	var hosts []certs.Host
@@ -79,7 +76,7 @@ func newHeldRealm(t testing.TB, members int, level uint64) *realm {
 		l, err := net.Listen("tcp", m.addr)
 		require.NoError(t, err)
 		m.node, err = raftnode.Open(raftnode.Config{
-			ID: peer.ID, DataDir: filepath.Join(dir, peer.ID), PeerListener: listeners[i], AdvertisePeer: peer.Addr, HoldLevel: level,
+			ID: peer.ID, DataDir: filepath.Join(dir, peer.ID), PeerListener: listeners[i], AdvertisePeer: peer.Addr,
 			AdvertiseAPI: "http://" + m.addr, InitialCluster: peers, Timing: trivettest.Timing, Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(t, err)
@@ -289,41 +286,33 @@ func TestWriteFailsOverAfterAWrongMemberError(t *testing.T) {
 }
 
 func TestViewUpdateKeepsALeaseWhoeverOwnsIt(t *testing.T) {
-	for _, level := range []uint64{store.LevelTokens, store.Level} {
-		r, ctx := newHeldRealm(t, 1, level), within(t)
-		r.close(0)
-		as := func(name string) *client.Client {
-			cfg := r.config()
-			cfg.Token = r.token(name)
-			return open(t, cfg)
-		}
-		owner, other := as("agent"), as("controller")
-		lease, err := owner.LeaseGrant(ctx, time.Hour)
-		require.NoError(t, err)
-		_, err = owner.Put(ctx, "n", []byte("0"), client.WithLease(lease.ID))
-		require.NoError(t, err)
-		twice := func(c *client.Client) error {
-			_, err := c.Update(ctx, func(tx *client.Tx) error {
-				for range 2 {
-					if _, err := client.JSON[int](c, "").In(tx).Update("n", func(n *int, _ bool) error { *n++; return nil }); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-			return err
-		}
-		require.NoError(t, twice(owner))
-		want := "4"
-		if err := twice(other); level < store.LevelEtcd { // the cluster does not support KeepLease yet
-			requireError(t, err, client.NotApplied, client.ErrPermissionDenied)
-			want = "2"
-		} else {
-			require.NoError(t, err)
-		}
-		item, err := owner.Get(ctx, "n")
-		require.NoError(t, err)
-		require.Equal(t, want, string(item.Value))
-		require.Equal(t, lease.ID, item.Lease)
+	r, ctx := newRealm(t, 1), within(t)
+	r.close(0)
+	as := func(name string) *client.Client {
+		cfg := r.config()
+		cfg.Token = r.token(name)
+		return open(t, cfg)
 	}
+	owner, other := as("agent"), as("controller")
+	lease, err := owner.LeaseGrant(ctx, time.Hour)
+	require.NoError(t, err)
+	_, err = owner.Put(ctx, "n", []byte("0"), client.WithLease(lease.ID))
+	require.NoError(t, err)
+	twice := func(c *client.Client) error {
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			for range 2 {
+				if _, err := client.JSON[int](c, "").In(tx).Update("n", func(n *int, _ bool) error { *n++; return nil }); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		return err
+	}
+	require.NoError(t, twice(owner))
+	require.NoError(t, twice(other))
+	item, err := owner.Get(ctx, "n")
+	require.NoError(t, err)
+	require.Equal(t, "4", string(item.Value))
+	require.Equal(t, lease.ID, item.Lease)
 }

@@ -55,13 +55,13 @@ const (
 	RuleOfKeys  RuleKind = "keys"
 	RuleOfLocks RuleKind = "locks" // includes elections
 	RuleOfPools RuleKind = "pools"
-	// RuleOfOnePool applies only to the pool whose name is Prefix. It requires feature level 8.
+	// RuleOfOnePool applies only to the pool whose name is Prefix.
 	RuleOfOnePool RuleKind = "pool"
 	// RuleOfIndexes with RightWrite permits creating and dropping indexes with matching names, on keys
-	// that the token may write. It requires feature level 8.
+	// that the token may write.
 	RuleOfIndexes RuleKind = "indexes"
 	// RuleOfEnqueue with RightWrite permits adding jobs to queues with matching names, but not reading
-	// or receiving them. It requires feature level 8.
+	// or receiving them.
 	RuleOfEnqueue RuleKind = "enqueue"
 )
 

@@ -22,7 +22,7 @@ func (c *Client) Touch(ctx context.Context, key string, opts ...WriteOption) (To
 }
 
 // TouchFor is [Client.Touch] with a new TTL, which later touches also use. A key that has an expiry time, or
-// never expires, is rewritten at a new revision. It needs feature level 8.
+// never expires, is rewritten at a new revision.
 func (c *Client) TouchFor(ctx context.Context, key string, ttl time.Duration, opts ...WriteOption) (TouchResult, error) {
 	return c.touch(ctx, OpTouchFor(key, ttl), opts)
 }

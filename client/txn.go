@@ -1,8 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/trivetpb"
 )
@@ -68,12 +72,7 @@ type TxnResult struct {
 // operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a guard
 // fails (ErrGuardFailed). Error.Operation and Error.Key identify a failed operation.
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
-	p := paramsOf(opts, TxnOption.toTxn)
-	result, err := t.commit(ctx, p)
-	if err != nil && lacksTimeTarget(err) && t.comparesTimes() && t.mayResend(ctx, p, err) {
-		return t.withTimesAsText().commit(ctx, p)
-	}
-	return result, err
+	return t.commit(ctx, paramsOf(opts, TxnOption.toTxn))
 }
 
 func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
@@ -89,7 +88,13 @@ func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 		return TxnResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "freshness options require a read-only transaction without guards")
 	}
 	if p.hasIdempotencyKey {
-		return t.commitUnbatched(ctx, write, p)
+		if write {
+			return t.commitKeyed(ctx, p)
+		}
+		// A read needs no deduplication.
+		if e := checkIdempotencyKey(op, p.idempotencyKey); e != nil {
+			return TxnResult{}, e
+		}
 	}
 	a := t.c.newCall(txnCall, write)
 	fresh, e := p.freshness(a.name, t.c.Revision())
@@ -115,6 +120,35 @@ func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 	a.free()
 	t.finishJobs(&result)
 	return result, nil
+}
+
+// commitKeyed commits a valid transaction that has an idempotency key.
+func (t *Txn) commitKeyed(ctx context.Context, p *params) (TxnResult, error) {
+	res, err := t.c.writeKeyed(ctx, txnCall, "txn", OpTxn(t.withCompactPatches()), p)
+	if err != nil {
+		return TxnResult{}, err
+	}
+	result := txnResultOf(res, t)
+	t.finishJobs(&result)
+	return result, nil
+}
+
+// withCompactPatches returns a copy of t whose patches have no insignificant whitespace. Members compare a retry
+// with the first attempt byte by byte, and a transaction that is sent as JSON has its patches in this form.
+func (t *Txn) withCompactPatches() *Txn {
+	compact := t.c.Txn().If(t.compares...).Then(t.then...).Else(t.elseOps...)
+	for _, ops := range [][]Op{compact.then, compact.elseOps} {
+		for i := range ops {
+			var text bytes.Buffer
+			if op := &ops[i]; op.kind == opTxn {
+				op.txn = op.txn.withCompactPatches()
+			} else if json.Compact(&text, op.message.GetPatch().GetMerge()) == nil {
+				op.message = proto.CloneOf(op.message)
+				op.message.GetPatch().Merge = text.Bytes()
+			}
+		}
+	}
+	return compact
 }
 
 func writesKey(op Op) bool { return !op.reads() }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"slices"
 
 	"trivet/client/internal/jsonmerge"
 )
@@ -58,34 +57,12 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	if at, written := t.tx.written[op.key]; written {
 		op.params = t.tx.ops[at].params // keeps the lease or TTL of the buffered write
 	} else if doc.Item.Lease != 0 {
-		op = OpPut(op.key, text, WithLease(doc.Item.Lease), LeaseOption{func(p *params) { p.inheritsLease = true }})
+		op = OpPut(op.key, text, KeepLease())
 	}
 	if err := t.tx.Do(op); err != nil {
 		return none, err
 	}
 	return doc.Value, nil
-}
-
-// commitWrites commits the buffered operations. TxView.Update keeps a document's lease by naming it, which every
-// member understands at every feature level, but which only the lease's owner may do. After a denial, the commit
-// is therefore repeated with KeepLease.
-func (tx *Tx) commitWrites(guards []guard) (TxnResult, error) {
-	result, denied := tx.commit(tx.ops, guards)
-	inherits := func(op Op) bool { return op.kind == opPut && op.inheritsLease }
-	if !errors.Is(denied, ErrPermissionDenied) || errors.Is(denied, ErrUnknown) || !slices.ContainsFunc(tx.ops, inherits) {
-		return result, denied
-	}
-	ops := slices.Clone(tx.ops)
-	for i, op := range ops {
-		if inherits(op) {
-			ops[i] = OpPut(op.key, op.value, KeepLease())
-		}
-	}
-	result, err := tx.commit(ops, guards)
-	if unsupported(err) && !errors.Is(err, ErrUnknown) {
-		return result, denied
-	}
-	return result, err
 }
 
 // encodeChange returns the stored document with the changes that led to value. before is the earlier

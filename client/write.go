@@ -35,7 +35,7 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 }
 
 // writeKeyed is write with an idempotency key. The key applies to a whole request, so the operation is sent in
-// a batch of its own. Older members require that form; see idempotent.go.
+// a batch of its own.
 func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op Op, p *params) (*trivetpb.Result, error) {
 	r := &request{op: name, method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
 	if e := r.addGuardsAndKey(p); e != nil {
@@ -66,6 +66,10 @@ func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op 
 	if err := c.do(ctx, r); err != nil {
 		return nil, err
 	}
-	c.caches.wroteOps([]Op{op}, r.timeline, result.Revision)
+	executed := []Op{op}
+	if op.kind == opTxn {
+		executed = op.txn.branch(result.GetTxn().Succeeded)
+	}
+	c.caches.wroteOps(executed, r.timeline, result.Revision)
 	return result, nil
 }

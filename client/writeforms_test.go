@@ -3,10 +3,7 @@ package client_test
 import (
 	"crypto/rand"
 	"fmt"
-	"io"
-	"net/http"
 	"net/url"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,7 +13,7 @@ import (
 	"trivet/trivettest"
 )
 
-// txnEncodings returns the options that send a transaction as protobuf, and as JSON.
+// txnEncodings returns the options that send a transaction in a shared batch, and in a batch of its own.
 func txnEncodings() [][]client.TxnOption {
 	return [][]client.TxnOption{nil, {client.WithIdempotencyKey(rand.Text())}}
 }
@@ -56,6 +53,17 @@ func TestIdempotencyKeyDeduplicatesAWriteInEveryRequestFormat(t *testing.T) {
 			},
 			"patch":   {func(k string) error { return errorOfCall(c.Patch(ctx, "d", []byte(`{"a":1}`), with(k))) }, overHTTP("PATCH", "/v1/kv/d", `{"a":1}`)},
 			"enqueue": {func(k string) error { return errorOfCall(c.Queue("q").Enqueue(ctx, []byte("j"), with(k))) }, overHTTP("POST", "/v1/queues/q/jobs", `{"value":"j"}`)},
+			"range": {
+				func(k string) error { return errorOfCall(c.DeleteRange(ctx, client.Prefix("mar"), with(k))) }, overHTTP("DELETE", "/v1/kv?prefix=mar", ""),
+			},
+			"txn": {
+				func(k string) error {
+					patch := client.OpTxn(c.Txn().Then(client.OpPatch("d", []byte(`{ "a": 2 }`), client.AddField("/n", 1))))
+					return errorOfCall(c.Txn().If(client.Exists("d")).Then(patch, client.OpCount(client.Prefix("d"))).Commit(ctx, with(k)))
+				},
+				overHTTP("POST", "/v1/txn", `{"if":[{"key":"d","target":"version","op":">","number":0}],"then":[
+					{"op":"txn","then":[{"op":"patch","key":"d","json":{"a":2},"add":[{"field":"/n","delta":1}]}]},{"op":"range","prefix":"d","count_only":true}]}`),
+			},
 			"time":    {differs(time.Time{}), differs("0001-01-01T00:00:00Z")},
 		} {
 			for i, first := range forms {
@@ -107,46 +115,6 @@ func TestTxnComparesJSONFieldsWithTimesAndNull(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestTimeComparisonWorksAtFeatureLevel7(t *testing.T) {
-	t.Parallel()
-	c := open(t, client.Config{Endpoints: newHeldRealm(t, 1, 7).endpoints("http")})
-	mustPut(t, c, "d", `{"at":"2000-01-01T00:00:00Z"}`)
-	txn := c.Txn().Then(client.OpTxn(c.Txn().If(client.FieldOf("d", "/at").Less(time.Now())).Then(client.OpAdd("n", 1))))
-	for i, opts := range txnEncodings() {
-		res, err := txn.Commit(within(t), opts...)
-		require.NoError(t, err)
-		require.EqualValues(t, i+1, res.Results[0].Txn.Results[0].Add.Value)
-	}
-	_, err := c.Txn().If(client.FieldOf("d", "/at").IsNull()).Then(client.OpAdd("n", 1)).Commit(within(t))
-	require.ErrorContains(t, err, "upgrading")
-}
-
-// losingTransport loses the response to the next transaction once it is armed.
-type losingTransport struct{ armed atomic.Bool }
-
-func (l *losingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := http.DefaultTransport.RoundTrip(r)
-	if err == nil && (r.URL.Path == "/v1/batch" || r.URL.Path == "/v1/txn") && l.armed.Swap(false) {
-		_ = response.Body.Close()
-		return nil, io.ErrUnexpectedEOF
-	}
-	return response, err
-}
-
-func TestTimeComparisonAtFeatureLevel7SurvivesALostResponse(t *testing.T) {
-	t.Parallel()
-	transport := new(losingTransport)
-	c := open(t, client.Config{Endpoints: newHeldRealm(t, 1, 7).endpoints("http"), Transport: transport})
-	mustPut(t, c, "d", `{"at":"2000-01-01T00:00:00Z"}`)
-	for i, opts := range txnEncodings() {
-		transport.armed.Store(true)
-		res, err := c.Txn().If(client.FieldOf("d", "/at").Less(time.Now())).Then(client.OpAdd("n", 1)).Commit(within(t), opts...)
-		require.NoError(t, err)
-		require.False(t, transport.armed.Load())
-		require.EqualValues(t, i+1, res.Results[0].Add.Value)
-	}
 }
 
 func TestFractionalTTLsAndJobDelaysAreRoundedUp(t *testing.T) {

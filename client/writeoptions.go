@@ -10,7 +10,7 @@ import (
 	"trivet/internal/units"
 )
 
-// Server limits. Members that run the first release enforce a lower maximum TTL, of one day.
+// Server limits.
 const (
 	minTTL = time.Second
 	maxTTL = 10 * 365 * 24 * time.Hour

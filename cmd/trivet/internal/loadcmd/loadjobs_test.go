@@ -97,11 +97,13 @@ func (s simSite) fill(rnd *rand.Rand, steps int) {
 			case outcome == 2:
 				require.NoError(t, queue.Ack(ctx, job.ID, job.Receipt))
 			case outcome == 3:
-				require.NoError(t, queue.NackWith(ctx, job.ID, job.Receipt, client.Nack{Dead: true, Error: "bad"}))
+				require.NoError(t, queue.Nack(ctx, job.ID, job.Receipt, 0, client.AsDeadLetter(), client.WithError("bad")))
 			case outcome == 4:
-				require.NoError(t, queue.NackWith(ctx, job.ID, job.Receipt, client.Nack{Delay: timer(), Refund: rnd.IntN(2) == 0}))
+				delay := timer()
+				opts := []client.NackOption{client.WithRefund()}[rnd.IntN(2):]
+				require.NoError(t, queue.Nack(ctx, job.ID, job.Receipt, delay, opts...))
 			case outcome == 5:
-				require.NoError(t, queue.NackWith(ctx, job.ID, job.Receipt, client.Nack{Error: "again"}))
+				require.NoError(t, queue.Nack(ctx, job.ID, job.Receipt, 0, client.WithError("again")))
 			default:
 				require.NoError(t, queue.Delete(ctx, job.ID))
 			}

@@ -52,7 +52,7 @@ func (r *reporter) run(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		err := r.pool.Report(ctx, r.id, followerReport(report), followTTL)
+		err := r.pool.Follow(ctx, r.id, report.Settled, followTTL, client.WithReport(followerReport(report)))
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -72,7 +72,7 @@ func (r *reporter) run(ctx context.Context) {
 }
 
 func followerReport(r haproxy.Report) client.FollowerReport {
-	report := client.FollowerReport{Revision: r.Settled, Applied: r.Applied, Busy: r.Busy, Moving: r.Moving}
+	report := client.FollowerReport{Applied: r.Applied, Busy: r.Busy, Moving: r.Moving}
 	for _, id := range slices.Sorted(maps.Keys(r.Down))[:min(len(r.Down), maxDownReported)] {
 		report.Down = append(report.Down, client.DownInstance{Instance: id, Reason: r.Down[id]})
 	}

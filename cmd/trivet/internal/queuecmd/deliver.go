@@ -145,13 +145,19 @@ func newAck() *cobra.Command {
 
 func newNack() *cobra.Command {
 	cmd := withReceipt("nack", "Return a received job to the queue")
-	var n client.Nack
-	cmd.Flags().DurationVar(&n.Delay, "delay", 0, "make the job ready after this time")
-	cmd.Flags().StringVar(&n.Error, "error", "", "record why the attempt failed")
-	cmd.Flags().BoolVar(&n.Dead, "dead", false, "make the job a dead letter")
-	cmd.Flags().BoolVar(&n.Refund, "refund", false, "do not count this attempt")
+	delay := cmd.Flags().Duration("delay", 0, "make the job ready after this time")
+	reason := cmd.Flags().String("error", "", "record why the attempt failed")
+	dead := cmd.Flags().Bool("dead", false, "make the job a dead letter")
+	refund := cmd.Flags().Bool("refund", false, "do not count this attempt")
 	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
-		if err := q.NackWith(ctx, args[1], args[2], n, connect.WithNewIdentity()); err != nil {
+		opts := []client.NackOption{client.WithError(*reason), connect.WithNewIdentity()}
+		if *dead {
+			opts = append(opts, client.AsDeadLetter())
+		}
+		if *refund {
+			opts = append(opts, client.WithRefund())
+		}
+		if err := q.Nack(ctx, args[1], args[2], *delay, opts...); err != nil {
 			return err
 		}
 		return report(cmd, asJSON, "released ", args[1])
