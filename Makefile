@@ -104,7 +104,7 @@ demo-shop: trivet ## run the example shop under load, kill an instance, the lead
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/examples tools/scripts/compat/packages tools/scripts/compat/run tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -194,8 +194,8 @@ mutants: ## inject bugs one at a time and check that the tests detect them (KIND
 ##@ Check clients, releases and integrations (Linux)
 
 .PHONY: compat
-compat: ## check that the APIs, flags, metrics, data directories and backups of earlier releases still work, and test upgrades under load
-	tools/scripts/compat/run
+compat: ## check that the previous release's documented programs still work, and test upgrades and rollbacks under load
+	tools/scripts/compat/run $(ARGS)
 
 .PHONY: sdk-check
 sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
@@ -317,10 +317,3 @@ package-check: ## check that packages are reproducible and validate the files in
 .PHONY: image
 image: ## build the container image, tagged with its version and with latest (IMAGE=name:tag for another name)
 	tools/scripts/package-image
-
-# The earlier names of some kinds of sim and mutants.
-.PHONY: sim-quiet calm mutants-search mutants-jepsen
-sim-quiet calm:
-	@$(MAKE) --no-print-directory sim KIND=$(@:sim-%=%)
-mutants-search mutants-jepsen:
-	@$(MAKE) --no-print-directory mutants KIND=$(@:mutants-%=%)

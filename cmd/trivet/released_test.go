@@ -11,11 +11,11 @@ import (
 )
 
 // TestReleasedExamples runs a release's CLI scripts and documentation examples against another binary.
-// tools/scripts/compat/run overlays this file on the release's source, so TestScripts and TestPages are
+// tools/scripts/compat/examples overlays this file on the release's source, so TestScripts and TestPages are
 // the release's own, as are the Go client and the example service that they use. The file must
 // therefore use nothing else from this package.
 func TestReleasedExamples(t *testing.T) {
-	binary, checkout, corrections := os.Getenv("COMPAT_BINARY"), os.Getenv("COMPAT_CHECKOUT"), os.Getenv("COMPAT_CORRECTIONS")
+	binary, checkout := os.Getenv("COMPAT_BINARY"), os.Getenv("COMPAT_CHECKOUT")
 	if binary == "" {
 		t.Skip("needs COMPAT_BINARY; run make compat")
 	}
@@ -29,18 +29,6 @@ func TestReleasedExamples(t *testing.T) {
 	wrapper := "#!/usr/bin/env bash\nTRIVET_ETCD_PORT=${TRIVET_ETCD_PORT:-0} exec -a trivet '" + strings.ReplaceAll(binary, "'", `'\''`) + "' \"$@\"\n"
 	require.NoError(t, os.WriteFile(installed, []byte(wrapper), 0o755))
 
-	// Corrections go into a copy, because the cached source is shared.
-	require.NoError(t, os.CopyFS(checkout, os.DirFS("../..")))
-	if _, err := os.Stat(corrections); !os.IsNotExist(err) {
-		apply := exec.Command("git", "apply", corrections)
-		apply.Dir = checkout
-		// Inside another repository, git would silently skip the patch's files.
-		apply.Env = append(os.Environ(), "GIT_DIR="+os.DevNull)
-		out, err := apply.CombinedOutput()
-		require.NoError(t, err, "applying %s: %s", corrections, out)
-	}
-	// This test is built in a workspace, which does not include the modules that the pages create.
-	require.NoError(t, os.Setenv("GOWORK", "off"))
 	// t.Chdir does not allow parallel subtests.
 	require.NoError(t, os.Chdir(filepath.Join(checkout, "cmd", "trivet")))
 
