@@ -247,6 +247,7 @@ class ClientTest(unittest.TestCase):
         def handle(job):
             until(lambda: job.value != "hangs" or "other" in events)
             events.append(job.value)
+            job.done()
 
         for value, group in (("hangs", "a"), ("next", "a"), ("other", "b")):
             client.enqueue(self.name, value, group=group)

@@ -338,8 +338,6 @@ class OwnerGuardTest(PoolTest):
         self.leave()
         for write in self.writes(guard):
             self.assertRaisesRegex(TrivetError, "guard_failed", write)
-        for write in self.writes(""):
-            write()
 
     def test_refuses_a_malformed_header(self) -> None:
         for guard in ('p/0=1\r\nif-match: "1"', "p/0=1\n", "p/0=1\0", "é/0=1", "name", "p/0=x", " "):
@@ -576,23 +574,38 @@ class TestServerTest(ServiceTest):
             ConnectionError, socket.create_connection, ("127.0.0.1", int(killed.stdout.rpartition(b":")[2]))
         )
 
-    def test_the_fixture_gives_each_test_an_empty_server_also_for_django(self) -> None:
+    def test_the_fixture_gives_each_test_an_empty_server_also_for_imported_clients_and_django(self) -> None:
         Path(self.directory, "conftest.py").write_text('pytest_plugins = ["trivet.testing"]')
         Path(self.directory, "test_it.py").write_text("""
-import pytest, trivet
+import asyncio, os, pytest, trivet, trivet.testing
 from trivet.django.cache import TrivetCache
 from django.conf import settings
 settings.configure(TRIVET={"endpoints": "https://127.0.0.1:1", "ca": "/missing", "timeout": 60})
+imported, imported_async = trivet.Client(), trivet.AsyncClient(os.environ["TRIVET_ENDPOINTS"])
+other = trivet.testing.start_server()
+key = os.environ["KEY"]
+
+@pytest.fixture
+def service():
+    imported.add(key)
 
 @pytest.mark.parametrize("run", [1, 2])
-def test(trivet_server, run):
-    assert trivet.Client().add("n").value == 1
+def test(service, trivet_server, run):
+    assert asyncio.run(imported_async.add(key)).value == 2
+    assert trivet.Client().add(key).value == 3
+    assert other.client.add(key).value == run
     assert TrivetCache("https://127.0.0.1:2" if run == 2 else "", {}).add("n", 1)
     assert len(list(trivet_server.client.list(""))) == 2
     assert len(trivet.django._clients._clients) == 1
 """)
         command, environment = [sys.executable, "-B", "-m", "pytest", "-q"], {**os.environ, "PYTHONPATH": os.getcwd()}
         result = subprocess.run(
-            command, cwd=self.directory, env=environment, capture_output=True, text=True, timeout=240
+            command,
+            cwd=self.directory,
+            env=environment | {"KEY": self.name},
+            capture_output=True,
+            text=True,
+            timeout=240,
         )
         self.assertIn("2 passed", result.stdout)
+        self.assertIsNone(self.client.get(self.name))

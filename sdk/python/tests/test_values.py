@@ -70,10 +70,10 @@ class ValuesTest(unittest.TestCase):
 
     def test_reports_what_has_no_effect(self) -> None:
         self.assertFalse(self.client.txn(if_=[{"key": self.key, "target": "version", "op": ">", "number": 0}]))
-        with self.assertWarnsRegex(UserWarning, "count") as caught:
-            self.client.query("index", count=True)
+        self.assertRaisesRegex(TypeError, "count", self.client.query, "index", count=True)
+        with self.assertWarnsRegex(UserWarning, "client_key") as caught:
+            Client(client_key="key")
         self.assertEqual(caught.filename, __file__)
-        self.assertWarnsRegex(UserWarning, "client_key", Client, client_key="key")
         self.assertRaisesRegex(TrivetError, "bad_request", self.client.request, "GET", "/v1/status", headers={"a": "b\r\nc: d"})
 
     def test_a_revision_that_is_text_cannot_add_a_header(self) -> None:

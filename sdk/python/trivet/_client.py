@@ -88,8 +88,9 @@ class Client(BaseClient):
     ) -> None:
         """Calls the handler for each job, in a thread of its own, until `stop` is set.
 
-        A job is acknowledged if the handler returns, and retried if it raises. Failures go to the logger `trivet`. This call fails if
-        the client is closed, if its first receive is refused, or if its token is denied for a minute.
+        A job is acknowledged if the handler returns. It is retried if the handler raises, or if the job was canceled and the handler has
+        not called `done`. Failures go to the logger `trivet`. This call fails if the client is closed, if its first receive is refused,
+        or if its token is denied for a minute.
         """
         if iscoroutinefunction(handler):
             raise TypeError("the handler must be a plain function: use AsyncClient for a coroutine function")

@@ -11,8 +11,8 @@ log = logging.getLogger("trivet")
 class TrivetError(Exception):
     """A refusal by the cluster, or a failure to reach it.
 
-    `code` is the API's, or `unavailable`, `aborted` or `closed`. An `outcome` of `unknown` means that the write may have been
-    applied, or may still be. `problem` has all fields of the API's error, such as `value` or `holder`.
+    `code` is the API's, or `unavailable`, `aborted`, `closed` or `lock_lost`. An `outcome` of `unknown` means that the write may
+    have been applied, or may still be. `problem` has all fields of the API's error, such as `value` or `holder`.
     """
 
     def __init__(self, problem: Problem) -> None:
@@ -38,7 +38,7 @@ def has_code(error: BaseException, *codes: str) -> bool:
 
 
 def warn_ignored(message: str) -> None:
-    """Reports an argument without effect, at the line that passed it. Refusing it would break existing programs."""
+    """Reports a harmless setting that another one overrides, at the line that passed it."""
     level, frame = 1, sys._getframe()
     while frame.f_back and frame.f_globals.get("__package__") == __package__:
         level, frame = level + 1, frame.f_back

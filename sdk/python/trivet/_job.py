@@ -27,16 +27,20 @@ class BaseJob(Generic[E]):
         self.attempt: int = raw["attempt"]
         self.group: str | None = raw.get("group")
         self.canceled: E = source.api.runtime.event()
-        """Set at the job's timeout, at the end of the shutdown's grace period, or when the job is lost."""
+        """Set at the job's timeout, at the end of the shutdown's grace period, or when the job is lost.
+
+        From then on, only `done` acknowledges the job.
+        """
         self._source, self._receipt, self._path = source, raw["receipt"], f"{source.path}/jobs/{escape(self.id)}"
         self._is_suspect: bool = raw.get("suspect", False)
         self._received, self._finished = monotonic(), source.api.runtime.event()
         self._ended = self._acknowledging = self._interrupted = self._unawaited = False
 
     async def _done(self, ops: Objects) -> TxnResult:
-        source, self._acknowledging, self._unawaited = self._source, True, False
+        source, self._unawaited = self._source, False
         body = {"then": [*operations(ops), {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
         try:
+            self._acknowledging = True
             result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=source.ending.is_set)
             self._ended = True
             return TxnResult(True, result["revision"], result["results"][:-1])

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import math
 import threading
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from time import monotonic
 from typing import Any, Generic
 
@@ -33,34 +33,54 @@ class BaseLock(Generic[E]):
         self.lost: E = api.runtime.event()
         """Set when the lock is released, or may be lost."""
         self._api, self._path, self._released = api, f"/v1/locks/{escape(name)}", False
+        self._expired: Callable[[], bool] = lambda: False
 
     async def _renew(self, timeout: float) -> None:
         await self._api.send("PUT", self._path, None, {"token": self.token}, repeatable=True, urgent=True, timeout=timeout, stop=self.lost.is_set)
 
-    async def _free(self, token: int, timeout: float | None = None) -> None:
-        with contextlib.suppress(TrivetError):
-            await self._api.send("DELETE", self._path, {"token": token}, repeatable=True, cleanup=True, timeout=timeout)
+    async def _free(self, token: int, timeout: float | None = None) -> bool | None:
+        """Reports whether the token still held the lock, or None if that is unknown."""
+        try:
+            await self._api.send("DELETE", self._path, {"token": token}, repeatable=True, write=True, cleanup=True, timeout=timeout)
+        except TrivetError as error:  # if the outcome is unknown, an earlier attempt of this call may have released it
+            return False if (error.code, error.outcome) == ("guard_failed", "not_applied") else None
+        return True
 
-    async def _release(self) -> None:
-        if self.lost.is_set() and not self._released:
-            log.warning("lock %s was lost before its release: another process may have held it", self.name)
+    async def _release(self, failed: bool = False) -> None:
+        """If the block has `failed`, a loss is only logged, so that it does not replace the block's error."""
+        # A process that was blocked or paused has not noticed its loss yet.
+        first, noticed, was_held = not self._released, self.lost.is_set(), not self._expired()
+
+        async def free() -> None:
+            nonlocal was_held
+            if (reported := await self._free(self.token)) is not None:
+                was_held = reported
+
         self._released = True
         self.lost.set()
-        await self._api.runtime.finish(lambda: self._free(self.token))
+        await self._api.runtime.finish(free)
+        if first and (noticed or not was_held):
+            detail = f"the lock {self.name} was lost, so another process may have held it"
+            if not failed:
+                raise TrivetError({"code": "lock_lost", "detail": detail})
+            log.warning("%s", detail)
 
 
 class Lock(BaseLock[threading.Event]):
-    """A held lock, which is renewed until it is released. As a context manager, it is released at the end of the block."""
+    """A held lock, which is renewed until it is released. As a context manager, it is released at the end of the block.
+
+    If the lock was lost, the block raises `lock_lost`, unless it has an error of its own.
+    """
 
     def release(self) -> None:
-        """Never raises: a lock that cannot be released expires. It logs a warning if the lock was lost."""
+        """Raises only `lock_lost`, if the lock was lost before this call. A lock that cannot be released expires."""
         run(self._release())
 
     def __enter__(self) -> "Lock":
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.release()
+    def __exit__(self, error_type: object, *_: object) -> None:
+        run(self._release(failed=error_type is not None))
 
 
 class AsyncLock(BaseLock[asyncio.Event]):
@@ -73,8 +93,8 @@ class AsyncLock(BaseLock[asyncio.Event]):
     async def __aenter__(self) -> "AsyncLock":
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.release()
+    async def __aexit__(self, error_type: object, *_: object) -> None:
+        await self._release(failed=error_type is not None)
 
 
 class PendingLock(Coroutine[Any, Any, AsyncLock]):
@@ -99,8 +119,8 @@ class PendingLock(Coroutine[Any, Any, AsyncLock]):
         self._lock = await self._coroutine
         return self._lock
 
-    async def __aexit__(self, *_: object) -> None:
-        await self._lock.release()
+    async def __aexit__(self, *error: object) -> None:
+        await self._lock.__aexit__(*error)
 
 
 class Acquisition:
@@ -142,7 +162,8 @@ class Acquisition:
                 lock.token = await self._wait()
                 if self._api.closed:
                     raise TrivetError(CLOSED.copy())
-                return await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lock.lost, lock.lost.set, lock.lost.set)
+                lock._expired = await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lock.lost, lock.lost.set, lock.lost.set)
+                return
             except TrivetError as error:
                 if error.code in ("locked", "guard_failed"):  # the place has ended, or the lock expired before its grant was noticed
                     self._keys, lock.token = [], 0
@@ -196,7 +217,8 @@ class Acquisition:
         """Continues the wait for a millisecond, which ends it. That is repeated if it may have overtaken the part that it continues."""
         lock, deadline = self._lock, monotonic() + CLOSE_TIME
         if lock.token:
-            return await lock._free(lock.token, CLOSE_TIME)
+            await lock._free(lock.token, CLOSE_TIME)
+            return
         settled = False
         while not settled and monotonic() < deadline:
             for key in reversed(self._keys):

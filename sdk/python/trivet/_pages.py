@@ -5,7 +5,6 @@ from typing import Any, cast
 
 from ._api import Parameters
 from ._calls import BaseClient, Calls
-from ._errors import warn_ignored
 from ._runtime import run
 from ._values import Duration, Item, item_of
 
@@ -35,6 +34,9 @@ class Pages:
 
 
 def of_prefix(client: BaseClient, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None) -> Pages:
+    if prefix is None:
+        raise TypeError('the prefix is None: to list every key, pass ""')
+
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
         page = await client._api.json("GET", "/v1/kv", query, timeout=timeout)
@@ -51,5 +53,5 @@ def of_index(client: BaseClient, index: str, after: str | None, limit: int | Non
         return page.items, page.next
 
     if query.get("count"):
-        warn_ignored("count has no effect on query: use query_page")
+        raise TypeError("query takes no count: use query_page")
     return Pages(fetch, after, limit)

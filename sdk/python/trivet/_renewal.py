@@ -13,12 +13,12 @@ async def keep_alive(
     stop: E,
     lost: Callable[[], None],
     overdue: Callable[[], None],
-) -> None:
+) -> Callable[[], bool]:
     """Starts to renew a lock or a job three times per TTL. One that may have been granted long ago is renewed first.
 
     `since` is when the request that acquired it was sent: it cannot expire earlier than a TTL after that. `renew` takes a timeout.
     `lost` is called if the renewals end for any reason but `stop`, and `overdue` while it may have expired, from a tenth of the TTL
-    before that.
+    before that. The result reports whether a whole TTL has passed without a renewal.
     """
 
     async def once(timeout: float) -> None:
@@ -48,3 +48,4 @@ async def keep_alive(
     if monotonic() - since > ttl / 3:
         await once(ttl * 0.9)
     runtime.spawn(run)
+    return lambda: monotonic() - since >= ttl

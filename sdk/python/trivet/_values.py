@@ -8,6 +8,8 @@ from datetime import datetime, timedelta
 from typing import Any, Literal
 from urllib.parse import quote
 
+from ._conditions import require_nested_values
+
 BINARY = (bytes, bytearray, memoryview)
 Duration = float | timedelta
 Objects = Sequence[Mapping[str, object]]
@@ -107,11 +109,15 @@ def duration(time: Duration | None) -> str | None:
 
 
 def operations(ops: Objects) -> list[object]:
-    """Converts the durations in a transaction's operations. The member checks everything else."""
+    """Checks the conditions in a transaction's operations, and converts their durations. The member checks everything else."""
+    require_nested_values({"then": (ops := list(ops))})
+    return _with_durations(ops)
 
+
+def _with_durations(ops: Objects) -> list[object]:
     def convert(name: str, value: Any) -> object:
         if name in ("then", "else") and isinstance(value, list | tuple):
-            return operations(value)
+            return _with_durations(value)
         return duration(value) if name in ("ttl", "delay") and isinstance(value, timedelta) else value
 
     return [{name: convert(name, value) for name, value in op.items()} if isinstance(op, Mapping) else op for op in ops]

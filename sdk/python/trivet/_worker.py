@@ -243,7 +243,7 @@ class Worker:
         async def call() -> None:
             try:
                 await self._runtime.result(self.handler(job))
-                if job._unawaited:
+                if job._unawaited or (job._acknowledging and not job._ended):
                     raise TypeError("job.done was not awaited")
             except BaseException as error:
                 errors.append(error)
@@ -268,6 +268,8 @@ class Worker:
                     errors.append(RuntimeError("the handler ignored its cancellation"))
                     break
                 self._free_slot(job)  # its group waits, but no other
+        if not errors and job.canceled.is_set() and not job._ended:  # the handler may have returned only because of that
+            errors.append(RuntimeError("the job was canceled, and its handler returned without calling job.done"))
         if errors and job.canceled.is_set() and not job._interrupted and not isinstance(errors[0], PermanentError):
             return TimeoutError(f"timed out after {self.job_timeout} s: {errors[0]}")
         return errors[0] if errors else None

@@ -3,6 +3,7 @@
 PYTEST_DONT_REWRITE
 """
 
+import contextlib
 import os
 import secrets
 import shutil
@@ -16,6 +17,8 @@ from time import monotonic
 from types import MappingProxyType
 
 from . import _config
+from ._api import Api
+from ._calls import BaseClient
 from ._client import Client
 from ._errors import TrivetError
 
@@ -39,6 +42,9 @@ with (
     finally:
         server.kill()
 """
+
+
+_running: set[str] = set()  # the endpoints of the servers that `start_server` has started
 
 
 class _IsolatedClient(Client):
@@ -99,6 +105,7 @@ class Server:
 
     def stop(self) -> None:
         """Closes the client, ends the server and deletes its data."""
+        _running.discard(self.endpoint)
         try:
             self.client.close()
         finally:
@@ -129,6 +136,7 @@ def start_server() -> Server:
         try:
             if (reason := server._await_start()) is None:
                 failure = ""
+                _running.add(server.endpoint)
                 return server
             failure = reason
         finally:
@@ -139,16 +147,40 @@ def start_server() -> Server:
     raise RuntimeError(f"the test server did not start: {failure}")
 
 
+@contextlib.contextmanager
+def _redirected(client: BaseClient, endpoint: str) -> Iterator[None]:
+    """Points a client at a test server, without the credentials of its own cluster."""
+    usual = client._api
+    config = _config.Config(endpoint, None, None, None, None, None, None, usual.config.timeout, {})
+    client._api = Api(config, usual.runtime, usual.decimals, usual.hooks)
+    try:
+        yield
+    finally:
+        used, client._api = client._api, usual
+        used.closed = True
+        used.process.transport.close()
+
+
 if "pytest" in sys.modules:
     import pytest
+
+    @pytest.fixture(autouse=True)
+    def _trivet_server_first(request: pytest.FixtureRequest) -> None:
+        """Starts the server before the test's other fixtures, which may use a client without depending on it."""
+        if "trivet_server" in request.fixturenames:
+            request.getfixturevalue("trivet_server")
 
     @pytest.fixture
     def trivet_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         """An empty server for one test.
 
-        Django's backends always use it, and clients that are created during the test do by default.
+        Django's backends use it, and so do all existing clients, except those of other test servers. Clients that are
+        created during the test use it by default.
         """
-        with start_server() as server:
+        with start_server() as server, contextlib.ExitStack() as redirections:
+            for client in [reference() for reference in BaseClient._instances.valuerefs()]:
+                if client is not None and not _running.issuperset(client._api.config.endpoints):
+                    redirections.enter_context(_redirected(client, server.endpoint))
             for name in [name for name in os.environ if name.startswith("TRIVET_")]:
                 monkeypatch.delenv(name)
             monkeypatch.setenv("TRIVET_ENDPOINTS", server.endpoint)

@@ -8,7 +8,6 @@ import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
 import { observe, trace } from './hooks.js';
-import { given } from './options.js';
 import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
@@ -119,7 +118,7 @@ export class Api {
 function encode(method, path, options, write, deadline) {
   const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label } = options;
   for (const name in query) {
-    if (given(name, query[name])) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
+    if (query[name] !== undefined && query[name] !== null) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
   /** @type {Record<string, string>} */
   const headers = {};
@@ -130,8 +129,8 @@ function encode(method, path, options, write, deadline) {
     body = bytes ? Buffer.from(bytes) : Buffer.from(stringify(options.body));
     headers['content-type'] = bytes ? 'application/octet-stream' : 'application/json';
   }
-  if (guard) Object.assign(headers, guardHeader(guard));
-  if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null || given(name, value)) headers[name.toLowerCase()] = value;
+  if (guard !== undefined) Object.assign(headers, guardHeader(guard));
+  if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null) headers[name.toLowerCase()] = value;
   return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label };
 }
 

@@ -1,12 +1,13 @@
 /** @import * as t from './types.js' */
 import { gunzipSync } from 'node:zlib';
 import { Api, apiProperty } from './api.js';
+import { requireNestedValues, requireValues } from './conditions.js';
 import { Config } from './config.js';
-import { bytesOf, duration, encodeValue, itemOf, parse, segment, withDurations } from './encoding.js';
+import { bytesOf, duration, encodeTxn, encodeValue, itemOf, parse, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
-import { lock } from './lock.js';
-import { common, forWrite, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
+import { lock, withLock } from './lock.js';
+import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { now, pause } from './time.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
@@ -16,6 +17,7 @@ const pageSize = 1000;
 const storeMethods = /** @type {const} */ (['get', 'getMany', 'txn', 'touch', 'delete', 'queryPage']);
 const maxTxnOps = 512;
 const values = 'json';
+const queryOptions = ['equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
 const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
 const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
 
@@ -29,8 +31,10 @@ export class Trivet {
    */
   constructor(settings = {}, more) {
     const named = typeof settings === 'string' || Array.isArray(settings) || settings instanceof URL ? { endpoints: String(settings) || undefined } : settings;
+    for (const part of [named, more ?? {}]) {
+      refuseUnknown('the options', part, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
+    }
     const options = withoutNulls(more ? { ...named, ...withoutNulls(more) } : named);
-    warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
     this.#api = new Api(new Config(options));
     const apiOf = (/** @type {unknown} */ client) =>
       client === this && storeMethods.every((name) => this[name] === originalMethods[name].value) ? this.#api : undefined;
@@ -95,7 +99,7 @@ export class Trivet {
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: encodeValue(value) });
+    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'ifRevision'), query, body: encodeValue(value) });
   }
 
   /**
@@ -149,7 +153,7 @@ export class Trivet {
    * @returns {Promise<t.Written>}
    */
   async patch(key, patch, options = {}) {
-    const shared = forWrite(options);
+    const shared = forWrite(options, 'ifRevision');
     return this.#api.json('PATCH', keyPath(key), { ...shared, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
   }
 
@@ -160,7 +164,7 @@ export class Trivet {
    */
   async delete(key, options = {}) {
     /** @type {{deleted: number}} */
-    const { deleted } = await this.#api.json('DELETE', keyPath(key), forWrite(options));
+    const { deleted } = await this.#api.json('DELETE', keyPath(key), forWrite(options, 'ifRevision'));
     return deleted > 0;
   }
 
@@ -174,6 +178,7 @@ export class Trivet {
    * @returns {Promise<t.Counter<D extends number ? number : t.Integer>>}
    */
   async add(key, delta = /** @type {D} */ (1), options = {}) {
+    if (delta === null) throw new TypeError('the delta is null');
     /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
     const sum = await this.#api.json('POST', keyPath(key), { ...forWrite(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
@@ -199,7 +204,8 @@ export class Trivet {
    * @returns {Promise<t.TxnResult>}
    */
   async txn(txn, options = {}) {
-    return this.#api.json('POST', '/v1/txn', { ...forWrite(options), query: { values }, body: withDurations(txn) });
+    refuseUnknown('the transaction', txn, 'if', 'then', 'else', 'guard');
+    return this.#api.json('POST', '/v1/txn', { ...forWrite(options), query: { values }, body: encodeTxn(txn) });
   }
 
   /**
@@ -210,12 +216,13 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   async *list(prefix, options = {}) {
-    if (prefix === null) throw new TypeError('the prefix is null');
+    if (prefix === undefined || prefix === null) throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
+    const shared = common(options, 'limit', 'after', 'reverse');
     for (let { limit = Infinity, after } = withoutNulls(options), after64; limit > 0;) {
       /** @type {t.RequestOptions['query']} */
       const query = { prefix, after, after64, values, reverse: options.reverse || undefined, limit: Math.min(limit, pageSize) };
       /** @type {{items: t.RawItem[], next?: string}} */
-      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...common(options, 'limit', 'after', 'reverse'), query });
+      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...shared, query });
       for (const raw of items) yield itemOf(raw);
       if (!next) return;
       [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
@@ -229,9 +236,11 @@ export class Trivet {
    * @param {t.CallOptions} [options]
    */
   async createIndex(name, spec, options = {}) {
+    refuseUnknown('the index', spec, 'prefix', 'prefix64', 'unique', 'strict', 'fields');
+    requireValues(spec);
     const path = `/v1/indexes/${segment(name)}`;
     /** @type {{state: string, error?: string}} */
-    let index = await this.#api.json('PUT', path, { ...common(options), body: { ...spec, strict: spec.strict || undefined } });
+    let index = await this.#api.json('PUT', path, { ...common(options), body: withoutNulls(spec) });
     while (index.state === 'building') {
       await pause(200);
       index = await this.#api.json('GET', path, common(options));
@@ -247,7 +256,7 @@ export class Trivet {
    * @returns {Promise<t.Page<T>>}
    */
   async queryPage(index, query = {}) {
-    warnUnlessObject('a query', query);
+    common(query, ...queryOptions, 'offset', 'count');
     const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
     const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
@@ -263,7 +272,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   async *query(index, query = {}) {
-    warnUnlessObject('a query', query);
+    common(query, ...queryOptions);
     for (let { limit = Infinity, after } = withoutNulls(query); limit > 0;) {
       /** @type {t.Page<T>} */
       const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });
@@ -281,7 +290,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Update<T>, void, undefined>}
    */
   watch(options) {
-    warnOfUnknown('watch', options, 'key', 'prefix', 'after', 'signal', 'onError');
+    refuseUnknown('the options', options, 'key', 'prefix', 'after', 'signal', 'onError');
     return watch(this.#api, withoutNulls(options));
   }
 
@@ -292,8 +301,22 @@ export class Trivet {
    * @returns {Promise<t.Lock>}
    */
   async lock(name, options = {}) {
-    warnOfUnknown('lock', options, 'ttl', 'wait', 'owner', 'timeout', 'signal');
+    common(options, 'ttl', 'wait', 'owner');
     return lock(this.#api, name, withoutNulls(options));
+  }
+
+  /**
+   * Calls a function while it holds a lock, and returns its result. It fails with the function's error if there is one,
+   * and otherwise with `lock_lost` if the lock was lost.
+   * @template R
+   * @param {string} name
+   * @param {(lock: t.Lock) => R | Promise<R>} block
+   * @param {t.LockOptions} [options]
+   * @returns {Promise<R>}
+   */
+  async withLock(name, block, options = {}) {
+    if (typeof block !== 'function') throw new TypeError('the second argument of withLock must be a function');
+    return withLock(await this.lock(name, options), block);
   }
 
   /**
@@ -306,13 +329,14 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique ?? undefined };
+    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique };
     return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...forWrite(options, 'delay', 'runAt', 'group', 'unique'), body });
   }
 
   /**
    * Calls the handler for each job until the signal is aborted. A job is acknowledged if the handler returns, and retried
-   * if it throws. It rejects if the client is closed, if its first receive is refused, or if its token is denied for a minute.
+   * if it throws, or if the job was canceled and the handler has not called `done`.
+   * It rejects if the client is closed, if its first receive is refused, or if its token is denied for a minute.
    * @template [T=unknown]
    * @param {string} queue
    * @param {(job: t.Job<T>) => unknown} handler
@@ -320,8 +344,8 @@ export class Trivet {
    * @returns {Promise<void>}
    */
   async work(queue, handler, options = {}) {
-    warnOfUnknown('work', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
-    return new Worker(this.#api, queue, handler, withoutNulls(options)).run();
+    refuseUnknown('the options', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
+    return new Worker(this.#api, queue, handler, withoutNulls(options.maxAttempts === null ? { ...options, maxAttempts: 0 } : options)).run();
   }
 
   /**
@@ -333,7 +357,7 @@ export class Trivet {
    * @returns {Promise<void>}
    */
   async every(queue, period, options = {}) {
-    warnOfUnknown('every', options, 'signal', 'onError');
+    refuseUnknown('the options', options, 'signal', 'onError');
     return every(this, this.#api, queue, period, withoutNulls(options));
   }
 
@@ -347,8 +371,13 @@ export class Trivet {
    */
   async request(method, path, options = {}) {
     if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
-    warnOfUnknown('request', options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard', 'timeout', 'signal');
-    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, write: !/^(GET|HEAD)$/i.test(method) });
+    common(options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard');
+    const write = !/^(GET|HEAD)$/i.test(method);
+    if (!write && options.guard !== undefined) throw new TypeError('a read takes no guard');
+    requireValues(options.query ?? {}, /^DELETE$/i.test(method) ? 'delete' : undefined);
+    if (write) for (const [name, value] of Object.entries(options.headers ?? {})) requireValues({ [name.toLowerCase()]: value });
+    if (!path.startsWith('/v1/kv/')) requireNestedValues(options.body); // a key's value is the caller's own document
+    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, write });
     if (body.length === 0 || !response?.headers['content-type']?.startsWith('application/json')) return /** @type {T} */ (body);
     return parse((response.headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString());
   }

@@ -2,6 +2,7 @@
 /** @typedef {(holder: object, name: string, value: unknown) => string | undefined} NumberText Sees each value, parents first, and may give a number its text. */
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
+import { requireNestedValues } from './conditions.js';
 
 /** The cluster treats a deeper document as bytes. */
 const maxDepth = 32;
@@ -84,8 +85,14 @@ export function segment(name) {
 /** @param {number | null | undefined} ms */
 export const duration = (ms) => (ms === undefined || ms === null ? undefined : `${Math.ceil(ms)}ms`);
 
-/** Converts a transaction's durations from milliseconds to the API's strings. @type {<T extends Txn | Op>(part: T) => T} */
-export function withDurations(part) {
+/** Checks a transaction or one of its operations, and returns it as the API expects it. @type {<T extends Txn | Op>(part: T) => T} */
+export function encodeTxn(part) {
+  requireNestedValues(part);
+  return withDurations(part);
+}
+
+/** Converts durations from milliseconds to the API's strings. @type {<T extends Txn | Op>(part: T) => T} */
+function withDurations(part) {
   if (typeof part !== 'object' || part === null || 'toJSON' in part) return part;
   const converted = /** @type {Record<string, unknown>} */ ({ ...part });
   for (const [name, value] of Object.entries(converted)) {

@@ -15,6 +15,9 @@ const longestPart = 300_000;
 /** Behind a balancer, only the next part gets a waiter away from a hung member. */
 const longestBalancedPart = 10_000;
 
+/** @type {(name: string, cause?: unknown) => TrivetError} */
+const lostError = (name, cause) => new TrivetError({ code: 'lock_lost', detail: `the lock ${name} was lost, so another process may have held it` }, { cause });
+
 const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
 /** @type {(api: Api, name: string, options: LockOptions) => Promise<Lock>} */
@@ -23,7 +26,7 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
   const path = `/v1/locks/${segment(name)}`, end = now() + wait;
   for (;;) {
     const since = now(), claim = new Claim(api, path, { ttl, owner, timeout }), held = new AbortController();
-    const lost = (/** @type {unknown} */ cause) => held.abort(new TrivetError({ code: 'lock_lost', detail: `the lock ${name} could not be renewed` }, { cause }));
+    const lost = (/** @type {unknown} */ cause) => held.abort(lostError(name, cause));
     const giveUp = (/** @type {unknown} */ reason) => {
       if (held.signal.aborted) return;
       held.abort(reason);
@@ -39,10 +42,20 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
     try {
       if (signal?.aborted) throw abortedError(signal);
       const token = await claim.acquire(end, held.signal);
-      await keepAlive({ ttl, since, stop: held.signal, lost, overdue: lost, renew: (options) => api.send('PUT', path, { ...options, body: { token } }) });
+      const expired = await keepAlive({ ttl, since, stop: held.signal, lost, overdue: lost, renew: (options) => api.send('PUT', path, { ...options, body: { token } }) });
       held.signal.throwIfAborted();
       acquired = true;
-      return { name, token, signal: held.signal, release: () => { held.abort(); return claim.free(token); } };
+      /** @type {Promise<boolean | undefined> | undefined} */
+      let freed;
+      const release = async () => {
+        if (freed) return void await freed;
+        // A process that was blocked or paused has not noticed its loss yet.
+        const noticed = held.signal.reason, late = expired();
+        held.abort();
+        const wasHeld = await (freed = claim.free(token)) ?? !late;
+        if (noticed || !wasHeld) throw noticed ?? lostError(name);
+      };
+      return { name, token, signal: held.signal, release };
     } catch (error) {
       giveUp(error);
       // The lock can expire before its grant arrives.
@@ -51,6 +64,19 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
       canceled?.removeEventListener('abort', aborted);
     }
   }
+}
+
+/** Runs a block, and releases its lock without hiding the block's error. @type {<R>(held: Lock, block: (lock: Lock) => R | Promise<R>) => Promise<R>} */
+export async function withLock(held, block) {
+  let result;
+  try {
+    result = await block(held);
+  } catch (error) {
+    await held.release().catch(() => {});
+    throw error;
+  }
+  await held.release();
+  return result;
 }
 
 /**
@@ -127,7 +153,7 @@ class Claim {
     const token = this.#token;
     this.#withdrawn = true;
     try {
-      if (token) return await this.free(token);
+      if (token) return void await this.free(token);
       // The withdrawal can overtake the part, whose response shows that the place is gone.
       for (let tries = 0; this.#parts.size > 0 && tries < 3; tries++) {
         for (const key of [...this.#parts.keys()].reverse()) {
@@ -140,9 +166,18 @@ class Claim {
     }
   }
 
-  /** A lock that cannot be released expires. @param {number} token */
+  /**
+   * Reports whether the token still held the lock, or undefined if that is unknown. A lock that cannot be released expires.
+   * @param {number} token
+   */
   async free(token) {
-    await this.api.send('DELETE', this.path, { query: { token }, repeatable: true, urgent: true, timeout: this.options.timeout }).catch(() => {});
+    try {
+      await this.api.send('DELETE', this.path, { query: { token }, repeatable: true, write: true, urgent: true, timeout: this.options.timeout });
+      return true;
+    } catch (error) {
+      // If the outcome is unknown, an earlier attempt of this call may have released it.
+      return error instanceof TrivetError && error.code === 'guard_failed' && error.outcome === 'not_applied' ? false : undefined;
+    }
   }
 
   /** @type {(key: string, wait: number, continues: string | undefined, options: ApiOptions) => Promise<void>} */

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { bytesOf, duration, encodeValue, parse, valueOf } from './encoding.js';
 import { TrivetError } from './errors.js';
+import { refuseUnknown } from './options.js';
 
 const defaultTtl = 600_000;
 
@@ -10,10 +11,10 @@ export class OnceRecord {
   #hash;
 
   /** @param {Once} once */
-  constructor({ prefix, key, request, ttl, ...others }) {
-    const [unknown] = Object.keys(others);
+  constructor(once) {
+    refuseUnknown('the first argument of updateOnce', once, 'prefix', 'key', 'request', 'ttl');
+    const { prefix, key, request, ttl } = once;
     const content = bytesOf(request) ?? request ?? '';
-    if (unknown !== undefined) throw new TypeError(`unknown field ${unknown} in the first argument of updateOnce`);
     if (typeof prefix !== 'string' || !prefix) throw new TypeError('updateOnce needs a prefix for its records');
     if (typeof (key ?? '') !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);
     if (typeof content !== 'string' && !ArrayBuffer.isView(content)) {

@@ -2,7 +2,7 @@
 /** @typedef {{totalHits: number, resetTime: Date}} Hits */
 import { concealKeys } from './conceal.js';
 import { describe, hasCode } from './errors.js';
-import { warn, warnOfUnknown, withoutNulls } from './options.js';
+import { refuseUnknown, warn, withoutNulls } from './options.js';
 import { checkStore, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
 
@@ -16,7 +16,7 @@ export class RateLimitStore {
    * @param {{prefix?: string}} [options] Each limiter needs its own prefix. The default is `rate/`.
    */
   constructor(trivet, options = {}) {
-    warnOfUnknown('RateLimitStore', options, 'prefix');
+    refuseUnknown('the options', options, 'prefix');
     const { prefix = 'rate/' } = withoutNulls(options);
     checkStore(trivet, prefix);
     this.#trivet = trivet;

@@ -15,6 +15,7 @@ import { now, pause } from './time.js';
 /**
  * Starts to renew a holding three times per TTL. One that may have been granted long ago is renewed first.
  * @param {Holding} holding
+ * @returns {Promise<() => boolean>} reports whether a whole TTL has passed without a renewal
  */
 export async function keepAlive({ ttl, since, renew, stop, lost, overdue }) {
   const once = async (/** @type {number} */ timeout) => {
@@ -38,4 +39,5 @@ export async function keepAlive({ ttl, since, renew, stop, lost, overdue }) {
       }
     }
   })();
+  return () => now() - since >= ttl;
 }

@@ -4,7 +4,7 @@
 import { apiProperty } from './api.js';
 import { Batcher } from './batcher.js';
 import { concealKeys } from './conceal.js';
-import { keyOf, withDurations } from './encoding.js';
+import { encodeTxn, keyOf } from './encoding.js';
 import { hasCode } from './errors.js';
 import { warn } from './options.js';
 
@@ -219,7 +219,7 @@ export class SessionKeys {
     /** @type {TxnResult} */
     const { results } = await this.#api.json('POST', '/v1/txn', {
       query,
-      body: withDurations({ then: ops }),
+      body: encodeTxn({ then: ops }),
       repeatable,
       secretPrefix: this.#prefix,
       label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : label,

@@ -9,7 +9,7 @@
  */
 import { EventEmitter } from 'node:events';
 import { baseStore } from './express-session.cjs';
-import { warnOfUnknown, withoutNulls } from './options.js';
+import { refuseUnknown, withoutNulls } from './options.js';
 import { SessionKeys } from './session-keys.js';
 import { checkStore, digest, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
@@ -46,7 +46,7 @@ export class SessionStore extends EventEmitter {
    */
   constructor(trivet, options = {}) {
     super();
-    warnOfUnknown('SessionStore', options, 'prefix', 'ttl', 'owner');
+    refuseUnknown('the options', options, 'prefix', 'ttl', 'owner');
     const { prefix = 'sessions/', ttl = dayMs, owner } = withoutNulls(options);
     checkStore(trivet, prefix);
     if (!(typeof ttl === 'number' && ttl >= 1000)) {

@@ -43,9 +43,9 @@ export interface CallOptions { timeout?: number; signal?: AbortSignal }
 export interface WriteOptions extends CallOptions {
   /**
    * Applies the write only while this lock is held. A string is the value of a pool's `Trivet-Owner` header, and
-   * applies the write only while that ownership lasts. An empty string is no guard.
+   * applies the write only while that ownership lasts.
    */
-  guard?: Pick<Lock, 'name' | 'token'> | string | null;
+  guard?: Pick<Lock, 'name' | 'token'> | string;
 }
 export interface IdempotentOptions extends WriteOptions {
   /**
@@ -55,7 +55,7 @@ export interface IdempotentOptions extends WriteOptions {
   idempotencyKey?: string | null;
 }
 export interface ConditionOptions extends IdempotentOptions {
-  /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. `undefined` is no condition, so prefer `update`. */
+  /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. */
   ifRevision?: number;
 }
 export interface PutOptions extends ConditionOptions { ttl?: number; expiresAt?: Date; keepTtl?: boolean }
@@ -118,6 +118,7 @@ export type Scalar = string | Integer | boolean | Date;
 export interface IndexSpec {
   prefix: string;
   unique?: boolean;
+  /** If false, the index skips the documents that it cannot index, instead of rejecting them. A new index is strict by default. */
   strict?: boolean;
   fields: { field: string; type: 'text' | 'decimal' | 'boolean' | 'time'; fold?: 'ascii'; default?: Scalar; each?: boolean }[];
 }
@@ -137,8 +138,8 @@ export interface Query extends CallOptions {
 export interface PageQuery extends Query { offset?: number; count?: boolean }
 export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number }
 
-// Transactions and problems are the API's JSON. A field that is null counts as absent, except that `json: null` is
-// the JSON value null where a value or an operand is needed.
+// Transactions and problems are the API's JSON. A condition or a bound of a write must have a value. Any other field
+// that is null counts as absent, except that `json: null` is the JSON value null where a value or an operand is needed.
 export interface Payload { json?: unknown; value?: string; value64?: string }
 export interface RawItem extends Payload {
   key?: string; key64?: string; version: number; create_revision: number; mod_revision: number;
@@ -156,7 +157,7 @@ export type Compare = (Key | { prefix: string }) & Payload & {
 export type Op =
   | ({ op: 'get' } & Key)
   | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; prev?: boolean } & Key & Payload)
-  | ({ op: 'delete'; prev?: boolean } & (Key | Range))
+  | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: Duration } & Key)
   | ({ op: 'touch'; ttl?: Duration } & Key)
   | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
@@ -203,7 +204,7 @@ export interface Lock {
   readonly token: number;
   /** Aborted when the lock is released, or may be lost. */
   readonly signal: AbortSignal;
-  /** Never rejects: a lock that cannot be released expires. */
+  /** Rejects only with `lock_lost`, if the lock was lost before this call. A lock that cannot be released expires. */
   release(): Promise<void>;
 }
 
@@ -213,7 +214,7 @@ export interface Job<T = unknown> {
   /** Counts from 1. */
   readonly attempt: number;
   readonly group?: string;
-  /** Aborted at the job's timeout, at the end of the shutdown's grace period, or when the job is lost. */
+  /** Aborted at the job's timeout, at the end of the shutdown's grace period, or when the job is lost. From then on, only `done` acknowledges the job. */
   readonly signal: AbortSignal;
   /** Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages. */
   done(ops?: Op[]): Promise<TxnResult>;

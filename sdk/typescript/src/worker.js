@@ -3,7 +3,7 @@
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
-import { duration, parse, segment, valueOf, withDurations } from './encoding.js';
+import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { Bell, now, pause } from './time.js';
@@ -176,7 +176,7 @@ export class Worker {
       try {
         /** @type {TxnResult} */
         const result = await this.api.json('POST', '/v1/txn', {
-          query: { values: 'json' }, body: { then: [...ops.map(withDurations), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
+          query: { values: 'json' }, body: { then: [...ops.map(encodeTxn), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
         });
         ended = true;
         return { ...result, results: result.results.slice(0, -1) };
@@ -204,7 +204,9 @@ export class Worker {
       cancel.signal.throwIfAborted();
       started = true;
       await this.#handle(job, delivery, exclusive, cancel);
+      const canceled = cancel.signal.aborted; // the handler may have returned only because of that
       await pending; // a plain acknowledgment must not overtake operations that the handler did not await
+      if (!ended && canceled) throw cancel.signal.reason;
       if (!ended) await commit([]);
     } catch (error) {
       const refund = !started || interrupted || hasCode(error, 'job_lost');

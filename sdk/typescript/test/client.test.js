@@ -112,8 +112,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(await collect(trivet.list(`${name}/`, { reverse: true, limit: 1001 })), keys.toReversed().slice(0, 1001));
     assert.deepEqual(await collect(trivet.query(name, { start: 5, limit: 1050 })), keys.slice(5, 1055));
     assert.deepEqual(await collect(trivet.query(name, { startAfter: 5, endAt: 7 })), keys.slice(6, 8));
-    assert.deepEqual(await collect(trivet.query(name, { start_after: 5, end_at: 7 })), keys.slice(6, 8));
-    await assert.rejects(trivet.put(keys[0], 1, { tll: 5 }), /unknown option tll/);
+    await assert.rejects(trivet.put(keys[0], 1, { tll: 5 }), /unknown field tll/);
     assert.equal((await trivet.queryPage(name, { end: 7, count: true, limit: 0 })).count, 7);
   });
 
@@ -201,9 +200,10 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
   test('holds a group, but not the worker, until a handler that ignores its signal returns', async (t) => {
     const queue = randomUUID(), events = [];
     for (const [value, group] of [['hangs', 'a'], ['next', 'a'], ['other', 'b']]) await trivet.enqueue(queue, value, { group });
-    work(t, queue, async ({ value }) => {
+    work(t, queue, async ({ value, done }) => {
       if (value === 'hangs') await until(() => events.includes('other'));
       events.push(value);
+      await done();
     }, { jobTimeout: 1 });
     await drained(queue);
     assert.deepEqual(events, ['other', 'hangs', 'next']);
@@ -290,7 +290,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     const other = new Trivet({ timeout: 60_000 }), { signal, release } = await other.lock(randomUUID(), { ttl: 600_000 });
     await other.close();
     const { reason } = signal;
-    await release();
+    await assert.rejects(release(), reason);
     assert.equal(reason?.code, 'lock_lost');
   });
 });

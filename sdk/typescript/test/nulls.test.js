@@ -1,4 +1,4 @@
-// Null means absent in every option, unless that would remove a bound or a condition.
+// Null means absent in every option, except those that conditions.test.js lists as refused.
 // These tests need the same member as client.test.js.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
@@ -12,23 +12,22 @@ const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
 
 const read = ['timeout', 'signal'];
-const write = [...read, 'guard'];
-const query = [...read, 'equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
+const query = [...read, 'start', 'startAfter', 'end', 'endAt', 'reverse', 'limit', 'after'];
 /** @type {[string[], (client: Trivet, options: object) => Promise<unknown>][]} */
 const calls = [
   [read, (c, o) => c.get('k', o)],
   [read, (c, o) => c.getMany(['k'], o)],
   [read, (c, o) => c.getBytes('k', o)],
-  [[...write, 'ttl', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
-  [[...write, 'ttl'], (c, o) => c.update('k', () => 1, o)],
-  [[...write, 'ttl'], (c, o) => c.updateMany(['k'], () => [1], o)],
-  [[...write, 'ttl'], (c, o) => c.updateOnce({ prefix: 'p' }, ['k'], () => ({ values: [1] }), o)],
+  [[...read, 'ttl', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
+  [[...read, 'ttl'], (c, o) => c.update('k', () => 1, o)],
+  [[...read, 'ttl'], (c, o) => c.updateMany(['k'], () => [1], o)],
+  [[...read, 'ttl'], (c, o) => c.updateOnce({ prefix: 'p' }, ['k'], () => ({ values: [1] }), o)],
   [['key', 'request', 'ttl'], (c, o) => c.updateOnce({ prefix: 'p', ...o }, ['k'], () => ({ values: [1] }))],
-  [write, (c, o) => c.patch('k', {}, o)],
-  [write, (c, o) => c.delete('k', o)],
-  [[...write, 'ttl'], (c, o) => c.add('k', 1, o)],
-  [[...write, 'ttl'], (c, o) => c.touch('k', o)],
-  [write, (c, o) => c.txn({}, o)],
+  [read, (c, o) => c.patch('k', {}, o)],
+  [read, (c, o) => c.delete('k', o)],
+  [[...read, 'ttl'], (c, o) => c.add('k', 1, o)],
+  [[...read, 'ttl'], (c, o) => c.touch('k', o)],
+  [read, (c, o) => c.txn({}, o)],
   [[...read, 'after', 'reverse', 'limit'], (c, o) => c.list('k', o).next()],
   [read, (c, o) => c.createIndex('i', { prefix: 'k', fields: [] }, o)],
   [query, (c, o) => c.query('i', o).next()],
@@ -36,8 +35,8 @@ const calls = [
   [['prefix', 'after', 'signal', 'onError'], (c, o) => c.watch({ key: 'k', ...o }).next()],
   [['key'], (c, o) => c.watch({ prefix: 'k', ...o }).next()],
   [[...read, 'ttl', 'wait', 'owner'], (c, o) => c.lock('l', o)],
-  [[...write, 'delay', 'runAt', 'group', 'unique'], (c, o) => c.enqueue('q', 1, o)],
-  [[...write, 'query', 'headers', 'wait', 'repeatable'], (c, o) => c.request('GET', '/v1/status', o)],
+  [[...read, 'delay', 'runAt', 'group'], (c, o) => c.enqueue('q', 1, o)],
+  [[...read, 'query', 'headers', 'wait', 'repeatable'], (c, o) => c.request('GET', '/v1/status', o)],
   [['after'], (c, o) => c.request('GET', '/v1/kv', { query: o })],
   [['idempotency-key'], (c, o) => c.request('PUT', '/v1/kv/k', { headers: o })],
 ];
@@ -105,29 +104,4 @@ test('null settings of a client and a worker have their defaults', async (t) => 
   assert.deepEqual(actual, expected);
   await trivet.work('q', () => {}, { maxAttempts: null });
   assert.ok(!runs.calls.at(-1).this.options.maxAttempts, 'unlimited, as in the HTTP API');
-});
-
-test('a null bound, condition, delta or prefix is refused', async () => {
-  const key = randomUUID();
-  const refused = { code: 'bad_request' };
-  await trivet.put(key, 1);
-  for (const name of ['min', 'max']) await assert.rejects(trivet.add(key, 1, { [name]: null }), refused);
-  await assert.rejects(trivet.add(key, null), refused);
-  await assert.rejects(trivet.put(key, 2, { ifRevision: null }), refused);
-  await assert.rejects(trivet.patch(key, {}, { ifRevision: null }), refused);
-  await assert.rejects(trivet.delete(key, { ifRevision: null }), refused);
-  await assert.rejects(trivet.request('DELETE', `/v1/kv/${key}`, { headers: { 'If-Match': null } }), refused);
-  await assert.rejects(trivet.list(null).next(), TypeError);
-  assert.equal((await trivet.get(key)).version, 1);
-});
-
-test('an undefined revision is no condition, but causes a warning', async (t) => {
-  const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
-  const key = randomUUID();
-  await trivet.put(key, 1, { ifRevision: 0 });
-  await trivet.update(key, () => 2);
-  await trivet.put(key, 3, {});
-  assert.equal(warnings.callCount(), 0);
-  assert.equal((await trivet.put(key, 4, { ifRevision: undefined })).version, 4);
-  assert.match(warnings.calls[0].arguments[0], /ifRevision is undefined/);
 });

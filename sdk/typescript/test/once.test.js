@@ -277,7 +277,6 @@ describe('a Trivet-Owner header as the guard', { timeout: 120_000 }, () => {
     for (const write of writes) await write(key, { guard });
     await leave();
     for (const write of writes) await assert.rejects(write(key, { guard }), { code: 'guard_failed' });
-    for (const write of writes) await write(key, { guard: '' });
   });
 
   test('is refused if it is malformed', async () => {
@@ -348,7 +347,7 @@ describe("the caller's idempotency key", { timeout: 120_000 }, () => {
       }
       await assert.rejects(write(trivet, key, { idempotencyKey: 0 }), /must be a string/);
     }
-    await assert.rejects(trivet.update(key, never, { idempotencyKey: 'a' }), /unknown option/);
+    await assert.rejects(trivet.update(key, never, { idempotencyKey: 'a' }), /unknown field/);
     for (const idempotencyKey of [undefined, null, '', '']) await trivet.add(key, 1, { idempotencyKey });
     assert.equal((await trivet.get(key)).value, 4);
   });

@@ -108,13 +108,12 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual((await trivet.getMany(Array(9).fill(key))).map(({ value }) => value.length), Array(9).fill(1e6));
   });
 
-  test('ignores no argument silently', async (t) => {
-    const key = randomUUID(), warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
-    await trivet.put(key, 1, 60_000);
-    await (await trivet.lock(key, 60_000)).release();
-    for (const call of ['add', 'enqueue']) await assert.rejects(trivet[call](key, 1, { ifRevision: 5 }), { code: 'bad_request' });
-    await (await trivet.lock(key, { tll: 5 })).release();
-    assert.match(warnings.calls.map((call) => call.arguments[0]).join('\n'), /a number.*\nlock .*a number.*\n.*tll/);
+  test('ignores no argument silently', async () => {
+    const key = randomUUID();
+    await assert.rejects(trivet.put(key, 1, 60_000), /must be an object, not number/);
+    await assert.rejects(trivet.lock(key, 60_000), /must be an object, not number/);
+    for (const call of ['add', 'enqueue']) await assert.rejects(trivet[call](key, 1, { ifRevision: 5 }), /unknown field ifRevision/);
+    await assert.rejects(trivet.lock(key, { tll: 5 }), /unknown field tll/);
   });
 
   test("never takes a clone's result, even on a retry", async (t) => {

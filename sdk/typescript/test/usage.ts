@@ -13,12 +13,15 @@ export async function usage(trivet: Trivet): Promise<number> {
   }
   await trivet.work<{ n: number }>('q', (job) => job.done([{ op: 'add', key: 'n', delta: job.value.n }]));
   await trivet.put('a', 1, { guard: await trivet.lock('a') }).catch((error) => error instanceof TrivetError && error.outcome === 'unknown');
+  total += await trivet.withLock('a', async (lock) => lock.token);
+  // @ts-expect-error A range to delete needs both bounds.
+  await trivet.txn({ then: [{ op: 'delete', start: 'a' }] });
   // @ts-expect-error The key may be missing.
   await trivet.update<number>('n', (n) => n + 1);
   total += await trivet.update<number>('n', (n = 0) => n + 1);
   const [first = 0] = await trivet.updateMany<number>(['a', 'b'], ([a = 0, b = 0]) => [a - 1, b + 1]);
   await trivet.txn({ then: [{ op: 'put', key: 'n', json: first, ttl: 60_000 }] });
-  const headers = new Map<string, string>(), guard = headers.get('trivet-owner');
+  const headers = new Map<string, string>(), guard = headers.get('trivet-owner') ?? 'carts/1=2';
   const once: Once = { prefix: 'requests/', key: headers.get('idempotency-key'), request: Uint8Array.of(1) };
   total += await trivet.updateOnce<number, number>(once, ['n'], ([n = 0]) => ({ values: [n], result: n }), { guard });
   total += (await trivet.updateOnce(once, ['n'], async (values) => ({ values, result: { n: 1 } }))).n;

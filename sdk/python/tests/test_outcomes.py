@@ -1,0 +1,124 @@
+"""A job or a lock ends with a success only if its work was done. These tests need the member of test_client.py."""
+
+import asyncio
+import contextlib
+import logging
+import threading
+import time
+import unittest
+import uuid
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+from trivet import AsyncClient, AsyncJob, AsyncLock, Client, Job, Lock, TrivetError
+from trivet._transport import Transport
+
+logging.getLogger("trivet").setLevel(logging.ERROR)
+TTL = 600
+
+
+class OutcomeTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.name, self.client = str(uuid.uuid4()), Client(timeout=60)
+        self.addCleanup(self.client.close)
+
+
+class JobTest(OutcomeTest):
+    def next_attempt(self, handler: Callable[[Any], Any], **options: Any) -> int | str | None:
+        """Stops a worker from within its only job, and returns the job's next attempt, or "dead", or None if it is gone."""
+        queue, stop = str(uuid.uuid4()), threading.Event()
+
+        def stop_and_handle(job: Job | AsyncJob) -> Any:
+            stop.set()
+            return handler(job)
+
+        async def work() -> None:
+            async with AsyncClient(timeout=60) as client:
+                await client.work(queue, stop_and_handle, stop=stop, backoff=0, **options)
+
+        self.client.enqueue(queue, 1)
+        if asyncio.iscoroutinefunction(handler):
+            asyncio.run(work())
+        else:
+            self.client.work(queue, stop_and_handle, stop=stop, backoff=0, **options)
+        if self.client.request("GET", f"/v1/queues/{queue}")["dead"]:
+            return "dead"
+        jobs = self.client.request("POST", f"/v1/queues/{queue}/receive", body={}, repeatable=True)["jobs"]
+        return jobs[0]["attempt"] if jobs else None
+
+    @staticmethod
+    def wait(job: Job) -> None:
+        job.canceled.wait()
+
+    @staticmethod
+    async def swallow(_: AsyncJob) -> None:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+
+    def test_is_released_with_its_attempt_if_its_handler_returns_because_of_a_shutdown(self) -> None:
+        for handler in (self.wait, self.swallow):
+            self.assertEqual(self.next_attempt(handler, grace=0, max_attempts=1), 1)
+
+    def test_uses_an_attempt_if_its_handler_returns_because_of_its_timeout(self) -> None:
+        for handler in (self.wait, self.swallow):
+            self.assertEqual(self.next_attempt(handler, job_timeout=0.001), 2)
+            self.assertEqual(self.next_attempt(handler, job_timeout=0.001, max_attempts=1), "dead")
+
+    def test_is_acknowledged_after_its_cancellation_by_done(self) -> None:
+        async def finish(job: AsyncJob) -> None:
+            await self.swallow(job)
+            await job.done()
+
+        for handler in (finish, lambda job: (job.canceled.wait(), job.done())):
+            self.assertIsNone(self.next_attempt(handler, grace=0))
+
+    def test_is_acknowledged_if_its_handler_returns_within_the_grace_period(self) -> None:
+        self.assertIsNone(self.next_attempt(lambda _: self.client.get("k"), grace=600))
+
+    def test_is_not_acknowledged_without_the_operations_of_a_done_that_is_still_running(self) -> None:
+        tasks = []
+
+        async def leave_behind(job: AsyncJob) -> None:
+            refused = {"op": "add", "key": self.name, "delta": 1, "max": 0}
+            tasks.append(asyncio.gather(job.done([refused]), return_exceptions=True))
+            await asyncio.sleep(0)
+
+        self.assertEqual(self.next_attempt(leave_behind), 2)
+
+
+class LockTest(OutcomeTest):
+    def revoke(self, lock: Lock | AsyncLock) -> None:
+        self.client.request("DELETE", f"/v1/locks/{lock.name}", query={"token": lock.token})
+
+    def test_reports_a_loss_that_no_renewal_has_noticed_and_only_once(self) -> None:
+        with self.client.lock(self.name, ttl=TTL) as lock:
+            self.revoke(lock)
+            self.assertRaisesRegex(TrivetError, "^lock_lost", lock.release)
+
+    def test_fails_its_block_if_it_was_lost_but_does_not_hide_the_error_of_the_block(self) -> None:
+        def blocking(block: Callable[[Any], object]) -> None:
+            with self.client.lock(self.name, ttl=TTL) as lock:
+                block(lock)
+
+        async def in_task(block: Callable[[Any], object]) -> None:
+            async with AsyncClient(timeout=60) as client, client.lock(self.name, ttl=TTL) as lock:
+                block(lock)
+
+        def write(lock: Lock) -> None:
+            self.revoke(lock)
+            self.client.put(self.name, 1, guard=lock)
+
+        for hold in (blocking, lambda block: asyncio.run(in_task(block))):
+            hold(lambda _: None)
+            self.assertRaisesRegex(TrivetError, "^lock_lost", hold, self.revoke)
+            self.assertRaisesRegex(TrivetError, "^lock_lost", hold, lambda lock: lock.lost.set())
+            self.assertRaisesRegex(TrivetError, "^guard_failed", hold, write)
+
+    def test_counts_as_lost_after_an_unconfirmed_release_only_if_its_ttl_had_passed(self) -> None:
+        for problem in ({"code": "unavailable"}, {"code": "guard_failed", "outcome": "unknown"}):
+            timely, late = (self.client.lock(str(uuid.uuid4()), ttl=TTL) for _ in range(2))
+            with mock.patch.object(Transport, "send", side_effect=TrivetError(problem)):
+                timely.release()
+                with mock.patch("trivet._renewal.monotonic", return_value=time.monotonic() + TTL):
+                    self.assertRaisesRegex(TrivetError, "^lock_lost", late.release)

@@ -1,0 +1,88 @@
+// A job or a lock ends with a success only if its work was done. These tests need the same member as client.test.js.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { after, describe, test } from 'node:test';
+import { Trivet, TrivetError } from '../src/index.js';
+import { Transport } from '../src/transport.js';
+
+const trivet = new Trivet({ timeout: 60_000 });
+after(() => trivet.close());
+
+describe('a job', { timeout: 120_000 }, () => {
+  /**
+   * Stops a worker from within its only job, and returns the job's next attempt, or `dead`, or undefined if it is gone.
+   * @type {(handler: (job: object) => unknown, options: object) => Promise<number | 'dead' | undefined>}
+   */
+  async function nextAttempt(handler, options) {
+    const queue = randomUUID();
+    const stop = new AbortController();
+    await trivet.enqueue(queue, 1);
+    const stopAndHandle = (job) => {
+      stop.abort();
+      return handler(job);
+    };
+    await trivet.work(queue, stopAndHandle, { signal: stop.signal, backoff: 0, onError() {}, ...options });
+    if ((await trivet.request('GET', `/v1/queues/${queue}`)).dead) return 'dead';
+    return (await trivet.request('POST', `/v1/queues/${queue}/receive`, { body: {}, repeatable: true })).jobs[0]
+      ?.attempt;
+  }
+  const returnWhenCanceled = (job) => once(job.signal, 'abort');
+
+  test('is released with its attempt if its handler returns because of a shutdown', async () => {
+    assert.equal(await nextAttempt(returnWhenCanceled, { grace: 0, maxAttempts: 1 }), 1);
+  });
+
+  test('uses an attempt if its handler returns because of its timeout', async () => {
+    assert.equal(await nextAttempt(returnWhenCanceled, { jobTimeout: 1 }), 2);
+    assert.equal(await nextAttempt(returnWhenCanceled, { jobTimeout: 1, maxAttempts: 1 }), 'dead');
+  });
+
+  test('is acknowledged after its cancellation by done, even if that is not awaited', async () => {
+    for (const finish of [(job) => job.done(), (job) => void job.done()])
+      assert.equal(
+        await nextAttempt((job) => returnWhenCanceled(job).then(() => finish(job)), { grace: 0 }),
+        undefined,
+      );
+  });
+
+  test('is acknowledged if its handler returns within the grace period', async () => {
+    assert.equal(await nextAttempt(() => trivet.get('k'), { grace: 600_000 }), undefined);
+  });
+});
+
+describe('a lock', { timeout: 120_000 }, () => {
+  const ttl = 600_000;
+  const lost = { code: 'lock_lost' };
+  const revoke = ({ name, token }) => trivet.request('DELETE', `/v1/locks/${name}`, { query: { token } });
+
+  test('reports a loss that no renewal has noticed, and only once', async () => {
+    const lock = await trivet.lock(randomUUID(), { ttl });
+    await revoke(lock);
+    await assert.rejects(lock.release(), lost);
+    await lock.release();
+  });
+
+  test("fails its block if it was lost, but does not hide the block's error", async () => {
+    const name = randomUUID();
+    assert.equal(await trivet.withLock(name, () => 7, { ttl }), 7);
+    await assert.rejects(trivet.withLock(name, revoke, { ttl }), lost);
+    const write = (guard) => revoke(guard).then(() => trivet.put(name, 1, { guard }));
+    await assert.rejects(trivet.withLock(name, write, { ttl }), { code: 'guard_failed' });
+    await assert.rejects(trivet.withLock(name, assert.fail, { ttl }), assert.AssertionError);
+    assert.equal((await trivet.request('GET', `/v1/locks/${name}`)).holder, null);
+  });
+
+  test('counts as lost after an unconfirmed release only if its TTL had passed', async (t) => {
+    for (const problem of [{ code: 'unavailable' }, { code: 'guard_failed', outcome: 'unknown' }]) {
+      const timely = await trivet.lock(randomUUID(), { ttl });
+      const late = await trivet.lock(randomUUID(), { ttl });
+      t.mock.method(Transport.prototype, 'send', () => Promise.reject(new TrivetError(problem)));
+      await timely.release();
+      const time = performance.now() + ttl;
+      t.mock.method(performance, 'now', () => time);
+      await assert.rejects(late.release(), lost);
+      t.mock.restoreAll();
+    }
+  });
+});
