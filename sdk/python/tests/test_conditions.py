@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from trivet import Client, Job, Once
+from trivet import Client, Job, Once, TrivetError
 from trivet._transport import Transport
 
 ABSENT: list[object] = [None]
@@ -185,3 +185,20 @@ class ConditionsTest(unittest.TestCase):
         )
         self.assertEqual(result.results[1]["items"][0]["json"], document)
         self.assertTrue(client.txn(if_=[], then=[{"op": "delete", "start": own, "end": f"{own}0"}]))
+
+    def test_an_open_ended_delete_needs_all(self) -> None:
+        self.client.put(start := f"\U0010ffff{self.key}", 1)
+        delete = {"op": "delete", "start": start}
+        self.assertRaisesRegex(TrivetError, "^bad_request", self.client.txn, then=[delete])
+        self.assertEqual(self.client.txn(then=[{**delete, "end": "", "all": True}]).results[0]["deleted"], 1)
+
+    def test_a_new_index_is_strict_unless_strict_is_false_and_a_declaration_without_it_matches_either(self) -> None:
+        for options in ({}, {"strict": None}, {"strict": False}):
+            name, fields = str(uuid.uuid4()), [{"field": "/n", "type": "decimal"}]
+            self.client.create_index(name, prefix=f"{name}/", fields=fields, **options)
+            self.client.create_index(name, prefix=f"{name}/", fields=fields)
+            if options.get("strict") is False:
+                self.client.put(f"{name}/a", {"n": "text"})
+            else:
+                self.assertRaisesRegex(TrivetError, "^not_indexable", self.client.put, f"{name}/a", {"n": "text"})
+            self.client.request("DELETE", f"/v1/indexes/{name}")

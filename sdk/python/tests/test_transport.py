@@ -270,6 +270,7 @@ class ProcessTest(unittest.TestCase):
     def test_a_lock_is_lost_if_its_renewals_end(self) -> None:
         failed = threading.Event()
         with (
+            self.assertRaisesRegex(TrivetError, "^lock_lost"),
             mock.patch("threading.excepthook", lambda _: failed.set()),
             self.assertLogs("trivet", "WARNING"),
             self.client.lock(self.name, ttl=3) as lock,

@@ -213,3 +213,22 @@ test("a caller's documents, a read's null bounds and empty operands are left alo
   assert.deepEqual([succeeded, results[1].items[0].json], [true, json]);
   assert.equal((await trivet.txn({ if: [], then: [{ op: 'delete', start: own, end: `${own}0` }] })).succeeded, true);
 });
+
+test('an open-ended delete needs all', async () => {
+  const start = `\u{10ffff}${key}`;
+  await trivet.put(start, 1);
+  await assert.rejects(trivet.txn({ then: [{ op: 'delete', start }] }), { code: 'bad_request' });
+  assert.equal((await trivet.txn({ then: [{ op: 'delete', start, end: '', all: true }] })).results[0].deleted, 1);
+});
+
+test('a new index is strict unless strict is false, and a declaration without it matches either kind', async () => {
+  for (const options of [{}, { strict: undefined }, { strict: null }, { strict: false }]) {
+    const name = randomUUID();
+    const spec = { prefix: `${name}/`, fields: [{ field: '/n', type: 'decimal' }] };
+    await trivet.createIndex(name, { ...spec, ...options });
+    await trivet.createIndex(name, spec);
+    const put = trivet.put(`${name}/a`, { n: 'text' });
+    await (options.strict === false ? put : assert.rejects(put, { code: 'not_indexable' }));
+    await trivet.request('DELETE', `/v1/indexes/${name}`);
+  }
+});
