@@ -41,7 +41,7 @@ func TestOrdersSurviveALostResponse(t *testing.T) {
 	cluster := trivettest.Start(t)
 	orders := NewOrders(cluster.Client())
 	ctx, order := t.Context(), "an apple"
-	lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"))
+	lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer())
 	err := orders.Place(ctx, order) // must succeed and place exactly one order
 	<-lost                          // the fault was injected
 	require.NoError(t, err)

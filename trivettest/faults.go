@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -38,7 +39,8 @@ func Refuse() Fault { return Fault{kind: refuse} }
 func LoseRequest() Fault { return Fault{kind: loseRequest} }
 
 // LoseAnswer breaks the connection after the member has handled the request. A write is applied,
-// but the client cannot tell.
+// but the client cannot tell. Reads lose their responses too, but do not use up the fault: it stays
+// pending for writes until it has hit as many as Times asks for.
 func LoseAnswer() Fault { return Fault{kind: loseResponse} }
 
 // CutAnswer is like LoseAnswer, but delivers the beginning of the response.
@@ -73,8 +75,8 @@ func To(requests string) FailOption {
 const AnyMember = -1
 
 // Fail injects a fault into the next matching request to the member over a connection from DialContext. If
-// several pending faults match, the oldest applies. The returned channel is closed when the fault is triggered
-// for the last time, which may be before it takes effect. Heal cancels pending faults.
+// several pending faults match, the oldest applies. The returned channel is closed when the fault has been triggered
+// as often as Times asks for, which may be before it takes effect. Heal cancels pending faults.
 func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-chan struct{}) {
 	if member != AnyMember {
 		_ = c.members[member] // panics if out of range
@@ -86,6 +88,9 @@ func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-ch
 	if r.left < 1 {
 		panic(fmt.Sprintf("trivettest: Times(%d), it must be 1 or more", r.left))
 	}
+	if how.kind == loseResponse || how.kind == cutResponse {
+		r.writesLeft = r.left
+	}
 	c.faults.add(r)
 	return r.happened
 }
@@ -95,8 +100,9 @@ type rule struct {
 	member       int
 	method, path string
 	how          Fault
-	left         int // guarded by faults.mu
-	happened     chan struct{}
+	// left counts the requests that have yet to fail, and writesLeft the writes. faults.mu guards both.
+	left, writesLeft int
+	happened         chan struct{}
 }
 
 // faults holds a cluster's pending rules and open client connections.
@@ -129,18 +135,30 @@ func (f *faults) clear() {
 	f.rules = nil
 }
 
+// awaitsWrite reports whether a pending fault needs to know which requests are writes.
+func (f *faults) awaitsWrite() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.rules, func(r *rule) bool { return r.writesLeft > 0 })
+}
+
 // take returns the oldest pending fault that matches a request, and uses up one of its occurrences. It returns
 // the zero Fault if none matches. An empty method denotes a connection attempt.
-func (f *faults) take(member int, method, path string) Fault {
+func (f *faults) take(member int, method, path string, write bool) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, r := range f.rules {
-		if !r.matches(member, method, path) {
+		if !r.matches(member, method, path) || r.left <= 0 && !write {
 			continue
 		}
 		if r.left--; r.left == 0 {
-			f.rules = append(f.rules[:i:i], f.rules[i+1:]...)
 			close(r.happened)
+		}
+		if write {
+			r.writesLeft--
+		}
+		if r.left <= 0 && r.writesLeft <= 0 {
+			f.rules = append(f.rules[:i:i], f.rules[i+1:]...)
 		}
 		return r.how
 	}
@@ -163,7 +181,7 @@ func (r *rule) matches(member int, method, path string) bool {
 
 // dial connects to a member, unless a Refuse fault matches.
 func (f *faults) dial(ctx context.Context, member int, connect func() (net.Conn, error)) (net.Conn, error) {
-	if f.take(member, "", "").kind == refuse {
+	if f.take(member, "", "", false).kind == refuse {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
 	nc, err := connect()

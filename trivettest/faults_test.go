@@ -165,3 +165,33 @@ func TestFailMatchesOnlySelectedRequests(t *testing.T) {
 		require.Panics(t, func() { cluster.Fail(7, trivettest.Refuse()) })
 	})
 }
+
+func TestLostResponseIsThatOfAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, ctx := trivettest.Start(t, trivettest.InMemory(), trivettest.Nodes(1)), within(t)
+		c := cluster.Client()
+		_, err := c.CreateIndex(ctx, "i", client.IndexSpec{Prefix: "i/", Fields: []client.IndexField{{Field: "/a"}}})
+		require.NoError(t, err)
+		for _, how := range []trivettest.Fault{trivettest.LoseAnswer(), trivettest.CutAnswer()} {
+			for _, opts := range [][]trivettest.FailOption{nil, {trivettest.To("POST /v1/batch")}} {
+				for _, size := range []int{1, 100_000} {
+					lost := cluster.Fail(trivettest.AnyMember, how, opts...)
+					result, err := c.Update(ctx, func(tx *client.Tx) error {
+						_, _ = tx.Get("k")
+						_, _ = c.Txn().Then(client.OpGet("k")).Commit(ctx)
+						_, _ = c.QueryPage(ctx, "i", client.Query{})
+						_, _ = c.Queue("q").Stats(ctx)
+						return tx.Put("k", make([]byte, size))
+					})
+					require.NoError(t, err)
+					require.True(t, result.Replayed)
+					<-lost
+				}
+			}
+			lost := cluster.Fail(trivettest.AnyMember, how, trivettest.To("GET /v1/queues/"))
+			_, err := c.Queue("q").Stats(ctx)
+			require.NoError(t, err)
+			<-lost
+		}
+	})
+}

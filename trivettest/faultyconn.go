@@ -3,7 +3,6 @@ package trivettest
 import (
 	"bytes"
 	"net"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -15,6 +14,9 @@ type faultyConn struct {
 	net.Conn
 	faults *faults
 	member int
+
+	// partial is the start of a batch whose operations are not known yet. Write owns it.
+	partial []byte
 
 	closed  chan struct{}
 	closing sync.Once
@@ -30,20 +32,27 @@ type faultyConn struct {
 	cut []byte
 }
 
-// requestLine parses the HTTP request line at the start of p, if there is one.
-func requestLine(p []byte) (method, path string, ok bool) {
-	line, _, ok := bytes.Cut(p, []byte(" HTTP/1.1\r\n"))
-	if !ok || bytes.ContainsAny(line, "\r\n") {
-		return "", "", false
+func (c *faultyConn) Write(p []byte) (int, error) {
+	if _, _, starts := requestLine(p); c.partial == nil && (!starts || !c.faults.awaitsWrite()) {
+		return c.send(p, false)
 	}
-	method, target, ok := strings.Cut(string(line), " ")
-	path, _, _ = strings.Cut(target, "?")
-	return method, path, ok && strings.HasPrefix(path, "/")
+	request := append(c.partial, p...)
+	write, known := isWrite(request)
+	if !known {
+		c.partial = request
+		return len(p), nil
+	}
+	c.partial = nil
+	if _, err := c.send(request, write); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
-func (c *faultyConn) Write(p []byte) (int, error) {
+// send passes p on, unless a fault intercepts it. If p starts a request, write says whether that is a write.
+func (c *faultyConn) send(p []byte, write bool) (int, error) {
 	if method, path, ok := requestLine(p); ok {
-		how := c.faults.take(c.member, method, path)
+		how := c.faults.take(c.member, method, path, write)
 		c.mu.Lock()
 		c.now = how
 		switch how.kind {
