@@ -73,7 +73,6 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 	if e := firstOf(checkLockName(a.op, name), checkTTL(a.op, p.ttl), p.checkLock(a.op)); e != nil {
 		return nil, e
 	}
-	c.warnIfUnitless(p.givenTTL)
 	// Wait slightly less than the context allows, so that the cluster dequeues the request itself and its
 	// response arrives before the deadline.
 	wait := min(timeLeft(ctx), forever)

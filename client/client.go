@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -23,7 +24,6 @@ type Client struct {
 	// currentTimeline is the revision history of the cluster that the client is bound to. It is never nil.
 	currentTimeline   atomic.Pointer[timeline]
 	warnedUnreachable atomic.Bool
-	warnedUnitless    atomic.Bool
 	// transport carries all requests that have no dedicated transport below. ownTransport is the same value, or
 	// nil if it is Config.Transport. batchConns is the fast path for repeatable batches and index queries. It
 	// is nil with Config.Transport, DialContext or DisableFastPath.
@@ -243,4 +243,12 @@ func (c *Client) background(f func()) error {
 		f()
 	}()
 	return nil
+}
+
+// loggerOrDefault returns the logger for failures and mistakes that no caller would otherwise see.
+func (c *Client) loggerOrDefault() *slog.Logger {
+	if c.cfg.Logger == noLogger {
+		return slog.Default()
+	}
+	return c.cfg.Logger
 }

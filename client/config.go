@@ -80,8 +80,7 @@ type Config struct {
 	// default of 64 MiB holds the largest page of a list.
 	MaxResponseBytes int64
 	// Logger receives events that no call reports, such as failed attempts at debug level and likely
-	// misconfigurations as warnings. If it is nil, only [Queue.Work], [Queue.Every] and the warnings described
-	// at [WithTTL] and [Client.AwaitIndex] are logged, to [slog.Default].
+	// misconfigurations as warnings. If it is nil, only [Queue.Work] and [Queue.Every] log, to [slog.Default].
 	Logger *slog.Logger
 	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.
 	// Methods such as Update, List and Lock may make several calls, and renewals are reported too.
@@ -144,6 +143,9 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 		if f.value < 0 {
 			return c, nil, fmt.Errorf("%s is negative", f.name)
 		}
+	}
+	if e := checkUnit("", "Timeout", c.Timeout); e != nil {
+		return c, nil, errors.New(e.Detail)
 	}
 	if c.Timeout == 0 {
 		c.Timeout = 10 * time.Second

@@ -82,9 +82,9 @@
 // guarantees that the write was not applied.
 //
 // Calls that give something up are the exception: [Lock.Unlock], [Leadership.Resign], [Client.LeaseRevoke],
-// [Job.Release], [PoolMember.Leave] and [Pool.Unfollow] try for at least 1.5 seconds, even if their context is done.
-// If one of them runs out of time, those of the next 1.5 seconds end with their context, so that a shutdown waits
-// only once.
+// [Job.Release], [PoolMember.Leave], [Pool.Unfollow] and, within [Queue.Work], [Job.Done] try for at least 1.5
+// seconds, even if their context is done. If one of them runs out of time, those of the next 1.5 seconds end with
+// their context, so that a shutdown waits only once.
 //
 // A session expires after a minute without contact, and when the cluster is restored from a snapshot. Writes in
 // flight then fail with [ErrSessionExpired], which matches ErrUnknown and cannot be resolved. So can the first

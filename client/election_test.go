@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -111,5 +112,33 @@ func TestElectionRejectsInvalidUse(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 	for _, err := range c.Election("").Observe(ctx) {
 		requireError(t, err, client.NotApplied, client.ErrBadRequest)
+	}
+}
+
+func TestLostLockLeadershipOrLeaseEndsWithAnError(t *testing.T) {
+	for _, noticed := range []bool{false, true} {
+		alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+			ctx := t.Context()
+			lock, err := c.Lock(ctx, "l")
+			require.NoError(t, err)
+			leadership, err := c.Election("e").Campaign(ctx, nil)
+			require.NoError(t, err)
+			lease, err := c.LeaseGrant(ctx, 10*time.Second)
+			require.NoError(t, err)
+			kept, err := c.KeepAlive(ctx, lease.ID)
+			require.NoError(t, err)
+			for _, id := range []uint64{lock.Lease(), mustGet(t, c, "e").Lease, lease.ID} {
+				require.NoError(t, errorOfCall(c.LeaseRevoke(ctx, id)))
+			}
+			if noticed {
+				<-kept.Done()
+				require.ErrorIs(t, kept.Err(), client.ErrLeaseLost)
+				time.Sleep(10 * time.Second)
+			}
+			for _, end := range []func(context.Context) error{lock.Unlock, lock.Unlock, leadership.Resign} {
+				requireError(t, end(ctx), client.NotApplied, client.ErrGuardFailed)
+			}
+			require.ErrorIs(t, errorOfCall(c.LeaseRevoke(ctx, lease.ID)), client.ErrLeaseNotFound)
+		})
 	}
 }

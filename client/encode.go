@@ -84,7 +84,7 @@ func (c condition) proto() *trivetpb.Precondition {
 	switch {
 	case c.kind == ifExists:
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_EXISTS}
-	case c.kind == ifAbsent, c.kind == ifRevision && c.revision == 0:
+	case c.kind == ifAbsent:
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}
 	case c.kind == ifRevision:
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_MOD_REVISION, ModRevision: c.revision}

@@ -44,7 +44,7 @@ func TestPutOptionEncodingMatchesGeneratedCode(t *testing.T) {
 		{params{expiresAtMS: most}, &trivetpb.PutOp{ExpiresAtMs: most}},
 		{params{keepLease: true}, &trivetpb.PutOp{KeepLease: true}},
 		{params{condition: condition{kind: ifExists}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_EXISTS}}},
-		{params{condition: condition{kind: ifRevision}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}}},
+		{params{condition: condition{kind: ifAbsent}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}}},
 		{params{lease: most, prev: true, ttl: time.Hour, condition: condition{ifRevision, most}}, &trivetpb.PutOp{
 			Lease: most, Prev: true, TtlMs: 3_600_000, Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_MOD_REVISION, ModRevision: most},
 		}},

@@ -133,7 +133,7 @@ var (
 	// required minimum revision.
 	ErrNotFresh = errors.New("trivet: required revision not reached")
 
-	// ErrDocument means that a View could not decode or encode a value as JSON, or that Patch
+	// ErrDocument means that a View could not decode, encode or update a value without loss, or that Patch
 	// found a value that is not valid JSON.
 	ErrDocument = errors.New("trivet: invalid document")
 

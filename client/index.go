@@ -21,8 +21,13 @@ type IndexSpec struct {
 	Unique bool
 	// Fields holds one to four fields, in sort order.
 	Fields []IndexField
-	// Strict makes a write fail with [ErrNotIndexable] if the index would skip the document, so that no
-	// query could find it. Missing and null fields remain allowed. Unique implies it.
+	// Lenient makes the index skip a document that is invalid or has a field of the wrong type or size, so that
+	// no query finds it. By default a new index is strict: the write of such a document fails with
+	// [ErrNotIndexable], and a build that finds one fails. Missing and null fields are always allowed. A unique
+	// index cannot be lenient.
+	Lenient bool
+	// Strict requires an existing index to be strict. With neither Strict nor Lenient, the definition matches an
+	// existing index of either kind.
 	Strict bool
 }
 
@@ -104,7 +109,13 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 	if e != nil {
 		return e
 	}
-	doc := indexSpecJSON{Unique: spec.Unique, Strict: spec.Strict, Fields: []indexFieldJSON{}}
+	if spec.Lenient && (spec.Strict || spec.Unique) {
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "Lenient cannot be combined with Strict or Unique")
+	}
+	doc := indexSpecJSON{Unique: spec.Unique, Fields: []indexFieldJSON{}}
+	if spec.Strict || spec.Lenient {
+		doc.Strict = &spec.Strict
+	}
 	doc.Prefix, doc.Prefix64 = bytesJSON(spec.Prefix)
 	for _, f := range spec.Fields {
 		if e := checkField(r.op, f.Field); e != nil {
@@ -137,8 +148,6 @@ const maxIndexPause = 250 * time.Millisecond
 // AwaitIndex waits until an index is ready or ctx is done. It returns [ErrIndexFailed] with the
 // reason if the build fails. If progress is not nil, it is called several times per second while the
 // index is building.
-//
-// If the index skips documents and has no entries, AwaitIndex logs a warning with the reason.
 func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(IndexInfo)) (IndexInfo, error) {
 	op := "build index " + quoteShort(name)
 	ctx, detach, err := c.attach(ctx)
@@ -152,7 +161,6 @@ func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(Inde
 		case err != nil:
 			return info, err
 		case info.State == IndexReady:
-			c.warnIfAllSkipped(ctx, info)
 			return info, nil
 		case info.State == IndexFailed:
 			return info, &Error{op: op, Code: codeIndexFailed, Detail: info.Failure, Outcome: NotApplied}
@@ -244,7 +252,7 @@ type indexSpecJSON struct {
 	Prefix   *string          `json:"prefix,omitempty"`
 	Prefix64 []byte           `json:"prefix64,omitempty"`
 	Unique   bool             `json:"unique"`
-	Strict   bool             `json:"strict,omitempty"`
+	Strict   *bool            `json:"strict,omitempty"`
 	Fields   []indexFieldJSON `json:"fields"`
 }
 
@@ -279,7 +287,8 @@ func decodeIndex(a *response, info *IndexInfo) error {
 func (j *indexJSON) info() IndexInfo {
 	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
 	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
-	info.Strict, info.Documents = j.Strict, j.Documents
+	info.Strict, info.Documents = j.Strict != nil && *j.Strict, j.Documents
+	info.Lenient = !info.Strict && !info.Unique
 	if j.Prefix != nil {
 		info.Prefix = *j.Prefix
 	}

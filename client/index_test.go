@@ -104,3 +104,48 @@ func TestIndexQueryPaginatesAndHonorsBoundsOffsetAndOrder(t *testing.T) {
 		requireError(t, err, client.NotApplied, client.ErrBadRequest)
 	})
 }
+
+func TestNewIndexIsStrictUnlessItIsLenient(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx, plain := t.Context(), client.IndexSpec{Prefix: "seats/", Fields: []client.IndexField{{Field: "/row"}}}
+		strict, lenient := plain, plain
+		strict.Strict, lenient.Lenient = true, true
+		create := func(name string, spec, want client.IndexSpec) {
+			t.Helper()
+			info, err := c.CreateIndex(ctx, name, spec)
+			require.NoError(t, err)
+			require.Equal(t, [2]bool{want.Strict, want.Lenient}, [2]bool{info.Strict, info.Lenient})
+		}
+		create("new", plain, strict)
+		create("new", plain, strict)
+		require.ErrorIs(t, c.DeclareIndex(ctx, "new", lenient), client.ErrIndexConflict)
+		require.ErrorIs(t, errorOfCall(c.Put(ctx, "seats/1", []byte(`{"row":7}`))), client.ErrNotIndexable)
+		require.NoError(t, errorOfCall(c.DropIndex(ctx, "new")))
+
+		mustPut(t, c, "seats/1", `{"row":7}`)
+		require.ErrorIs(t, errorOfCall(c.CreateIndex(ctx, "new", plain)), client.ErrIndexFailed)
+		create("mixed", lenient, lenient)
+		create("mixed", plain, lenient)
+		require.ErrorIs(t, c.DeclareIndex(ctx, "mixed", strict), client.ErrIndexConflict)
+		lenient.Unique = true
+		require.ErrorIs(t, c.DeclareIndex(ctx, "unique", lenient), client.ErrBadRequest)
+	})
+}
+
+func TestQueryOfAnIndexThatSkipsEveryDocumentSaysWhy(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		const fix = "drop the index and create it with the type decimal"
+		ctx := t.Context()
+		_, err := c.CreateIndex(ctx, "row", client.IndexSpec{Prefix: "seats/", Lenient: true, Fields: []client.IndexField{{Field: "/row"}}})
+		require.NoError(t, err)
+		queryError := func() string {
+			_, err := c.QueryPage(ctx, "row", client.Query{Equal: []any{7}})
+			return requireError(t, err, client.NotApplied, client.ErrBadRequest).Detail
+		}
+		require.Contains(t, queryError(), fix)
+		mustPut(t, c, "seats/1", `{"row":7}`)
+		require.Regexp(t, `skips every document.*"/row".*is a number.*`+fix, queryError())
+		mustPut(t, c, "seats/2", `{"row":"A"}`)
+		require.Equal(t, `the value for field "/row" must be a string`, queryError())
+	})
+}

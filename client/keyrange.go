@@ -32,7 +32,7 @@ func Key(key string) KeyRange { return KeyRange{kind: rangeKey, start: key, end:
 func Prefix(prefix string) KeyRange { return KeyRange{kind: rangePrefix, start: prefix} }
 
 // Between returns the range of keys k with start <= k < end. An empty end is invalid; use [From]
-// for an unbounded range.
+// for an unbounded range. Deletions also reject an empty start; the lowest key is "\x00".
 func Between(start, end string) KeyRange {
 	return KeyRange{kind: rangeBetween, start: start, end: end}
 }
@@ -54,6 +54,8 @@ func (r KeyRange) check(op string, deleting bool) *Error {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "Between requires an end; use From for an unbounded range")
 	case r.kind == rangeFrom && r.start == "":
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "From requires a start; use All to select every key")
+	case deleting && r.kind == rangeBetween && r.start == "":
+		return refusal(op, trivetpb.Code_BAD_REQUEST, `an empty start would delete every key before the end; start at "\x00" if that is intended`)
 	case deleting && r.kind == rangePrefix && r.start == "":
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "an empty prefix would delete every key; use All if that is intended")
 	}

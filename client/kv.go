@@ -154,7 +154,6 @@ func itemOfHeaders(key string, a *response) (Item, error) {
 // of the store or of a prefix would be exceeded.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	p := paramsOf(opts, PutOption.toPut)
-	c.warnIfUnitless(p.givenTTL)
 	if p.hasIdempotencyKey || len(value) > batchBytes {
 		return c.putUnbatched(ctx, key, value, p)
 	}
@@ -163,7 +162,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 	if e := a.checkKey(); e != nil {
 		return PutResult{}, e
 	}
-	if p.hasLease || p.hasTTL || p.hasExpiresAt || len(p.guards) > 0 {
+	if p.hasLease || p.hasTTL || p.hasExpiresAt || len(p.guards) > 0 || p.condition.kind == contradictory {
 		if e := firstOf(p.checkLease(a.name()), p.checkGuards(a.name())); e != nil {
 			return PutResult{}, e
 		}
@@ -183,7 +182,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	p := paramsOf(opts, DeleteOption.toDelete)
 	op := "delete " + quoteShort(key)
-	if p.condition == (condition{kind: ifRevision}) {
+	if p.condition.kind == ifAbsent {
 		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a delete")
 	}
 	if p.hasIdempotencyKey {

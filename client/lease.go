@@ -46,7 +46,6 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 	if e := firstOf(checkTTL(op, ttl), r.identify(opts)); e != nil {
 		return Lease{}, e
 	}
-	c.warnIfUnitless(ttl)
 	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"ttl\":%q}\n", roundTTL(ttl))
 	var lease Lease
 	r.decode = func(a *response) (err error) {

@@ -197,26 +197,23 @@ func RevisionTo(revision *uint64) ResultOption {
 
 // IfRevision makes a write fail with [ErrConflict] unless the key's ModRevision equals the given
 // revision. For Put, 0 requires that the key does not exist. For Delete, 0 is invalid.
+//
+// A write whose conditions contradict each other fails with [ErrBadRequest].
 func IfRevision(modRevision uint64) ConditionOption {
-	return ConditionOption{func(p *params) {
-		p.condition = condition{kind: ifRevision, revision: modRevision}
-	}}
+	if modRevision == 0 {
+		return ConditionOption(IfAbsent())
+	}
+	return ConditionOption{func(p *params) { p.require(condition{kind: ifRevision, revision: modRevision}) }}
 }
 
-// IfExists applies a write only if the key exists. It does not override IfRevision with a nonzero revision,
-// which already requires the key to exist. If conditions contradict each other, the last one wins.
+// IfExists applies a write only if the key exists.
 func IfExists() ConditionOption {
-	return ConditionOption{func(p *params) {
-		if p.condition.revision == 0 {
-			p.condition = condition{kind: ifExists}
-		}
-	}}
+	return ConditionOption{func(p *params) { p.require(condition{kind: ifExists}) }}
 }
 
-// IfAbsent applies a Put only if the key does not exist. If conditions contradict each other, the
-// last one wins.
+// IfAbsent applies a Put only if the key does not exist.
 func IfAbsent() CreateOption {
-	return CreateOption{func(p *params) { p.condition = condition{kind: ifAbsent} }}
+	return CreateOption{func(p *params) { p.require(condition{kind: ifAbsent}) }}
 }
 
 // WithPrev includes the previous item in a write's result or in watch events.
@@ -265,7 +262,7 @@ func WithExpiresAt(t time.Time) LeaseOption {
 }
 
 func (p *params) forgetExpiry() {
-	p.lease, p.ttl, p.givenTTL, p.expiresAtMS = 0, 0, 0, 0
+	p.lease, p.ttl, p.expiresAtMS = 0, 0, 0
 	p.hasLease, p.hasTTL, p.hasExpiresAt, p.keepLease = false, false, false, false
 }
 
@@ -277,13 +274,12 @@ func KeepLease() LeaseOption {
 }
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
-// it is overwritten. The TTL must be positive and at most ten years. It is rounded up to whole milliseconds,
-// and to at least one second. A client logs a warning for its first TTL below a millisecond, because
-// WithTTL(30) means 30 nanoseconds.
+// it is overwritten. The TTL must be between a millisecond and ten years. It is rounded up to whole
+// milliseconds, and to at least one second.
 //
 // For Lock, it sets how long the lock remains held after its last renewal, 10 seconds by default.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.givenTTL, p.hasTTL = roundTTL(ttl), ttl, true }}
+	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundTTL(ttl), true }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
@@ -369,7 +365,6 @@ type params struct {
 	expiresAtMS      uint64
 	lease            uint64
 	ttl              time.Duration
-	givenTTL         time.Duration // ttl before it was rounded
 
 	maxAge time.Duration
 
@@ -422,7 +417,20 @@ const (
 	ifRevision
 	ifExists
 	ifAbsent
+	// contradictory stands for conditions that cannot all hold. checkGuards refuses it.
+	contradictory
 )
+
+// require adds a condition to the one that the write already has.
+func (p *params) require(c condition) {
+	switch old := p.condition; {
+	case old.kind == noCondition, old.kind == ifExists && c.kind == ifRevision:
+		p.condition = c
+	case old == c, old.kind == ifRevision && c.kind == ifExists:
+	default:
+		p.condition = condition{kind: contradictory}
+	}
+}
 
 // checkLimit refuses an invalid limit.
 func (p *params) checkLimit(op string) *Error {
@@ -437,7 +445,7 @@ func (c condition) addTo(h http.Header) {
 	switch {
 	case c.kind == ifExists:
 		h["If-Match"] = []string{"*"}
-	case c.kind == ifAbsent, c.kind == ifRevision && c.revision == 0:
+	case c.kind == ifAbsent:
 		h["If-None-Match"] = []string{"*"}
 	case c.kind == ifRevision:
 		h["If-Match"] = []string{`"` + strconv.FormatUint(c.revision, 10) + `"`}

@@ -176,12 +176,14 @@ func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 	r := p.request("create", http.MethodPut, "")
 	r.write, r.idempotent = true, true
-	p.c.warnIfUnitless(s.TTL)
 	fields := map[string]any{}
 	for _, d := range []struct {
 		name  string
 		value time.Duration
 	}{{"ttl", roundTTL(s.TTL)}, {"settle", s.Settle}, {"handover", s.Handover}} {
+		if e := checkUnit(r.op, d.name, d.value); e != nil {
+			return PoolInfo{}, e
+		}
 		if d.value != 0 {
 			fields[d.name] = d.value.String()
 		}

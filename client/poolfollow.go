@@ -53,7 +53,6 @@ func (p *Pool) putFollower(ctx context.Context, id string, revision uint64, ttl 
 	if e := checkTTL(r.op, ttl); e != nil {
 		return e
 	}
-	p.c.warnIfUnitless(ttl)
 	r.setJSON(struct {
 		Revision uint64 `json:"revision"`
 		FollowerReport

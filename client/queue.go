@@ -79,9 +79,9 @@ func (o DelayOption) toEnqueue(p *params)       { o.set(p) }
 func (o GuardOption) toEnqueue(p *params)       { o.toWrite(p) }
 func (o IdempotencyOption) toEnqueue(p *params) { o.set(p) }
 
-// Delay makes a job ready no earlier than d after it is enqueued. A positive delay is rounded up to at least
-// one second and may be up to ten years. A zero or negative delay has no effect, so Delay(time.Until(t)) works
-// for a time in the past.
+// Delay makes a job ready no earlier than d after it is enqueued. A positive delay must be between a millisecond
+// and ten years, and is rounded up to at least one second. A zero or negative delay has no effect. To run a job at
+// a given time, use [RunAt].
 func Delay(d time.Duration) DelayOption { return DelayOption{func(p *params) { p.delay = d }} }
 
 // RunAt makes a job ready at t, or at once if t has passed. Unlike a [Delay], the time is not postponed by
@@ -98,13 +98,6 @@ func Group(name string) DelayOption { return DelayOption{func(p *params) { p.gro
 // a duplicate, because it started before this enqueue. To keep the new job from overlapping with the running
 // one, also use the key as the [Group]. The key is UTF-8 text of up to 256 bytes; "" means no key.
 func Unique(key string) DelayOption { return DelayOption{func(p *params) { p.unique = key }} }
-
-func delayMS(d time.Duration) uint64 {
-	if d <= 0 {
-		return 0
-	}
-	return uint64((max(d, minTTL)-1)/time.Millisecond) + 1
-}
 
 // EnqueueResult is the result of OpEnqueue.
 type EnqueueResult struct {
@@ -134,6 +127,9 @@ func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
 	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) {
 		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
+	}
+	if e := checkUnit("enqueue to "+quoteShort(q.name), "delay", p.delay); e != nil {
+		return Op{invalid: e}
 	}
 	if p.runAt.After(time.UnixMilli(0)) {
 		m.RunAtMs = uint64(p.runAt.Add(time.Millisecond - 1).UnixMilli())

@@ -142,8 +142,12 @@ func (q *Queue) Resume(ctx context.Context) error {
 // SetDeadRetention makes the cluster delete each dead letter d after it died. Changing the retention restarts
 // it for existing dead letters. d is rounded like a [Delay], and 0 keeps dead letters, which is the default.
 func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
+	op := "set the retention of queue " + quoteShort(q.name)
 	if d < 0 {
-		return refusal("set the retention of queue "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
+	}
+	if e := checkUnit(op, "retention", d); e != nil {
+		return e
 	}
 	return q.set(ctx, "set the retention of", &trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, RetentionMs: delayMS(d)})
 }

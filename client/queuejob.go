@@ -139,8 +139,16 @@ func (j *Job) Err() error {
 // an operation, the worker still owns the job and must end it in another way. If the cluster is unavailable or
 // ctx is done, the client stops extending the job. Done may then be called again with the same operations, and
 // first resolves an attempt that failed with [ErrUnknown]. Within [Queue.Work], Done performs these retries
-// itself.
+// itself, and like [Lock.Unlock] it works even if ctx has ended.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
+	if j.retrying == nil {
+		return j.acknowledge(ctx, ops)
+	}
+	return j.q.c.release(ctx, func(ctx context.Context) error { return j.acknowledge(ctx, ops) })
+}
+
+// acknowledge is Done for a context that already includes any grace period.
+func (j *Job) acknowledge(ctx context.Context, ops []Op) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done.Load() {

@@ -42,7 +42,7 @@ type ReceiveOption struct{ set func(*receiver) }
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
 // and rounded as in [WithTTL]. The default is 30 seconds.
 func Visibility(d time.Duration) ReceiveOption {
-	return ReceiveOption{func(r *receiver) { r.visibility, r.givenVisibility = roundTTL(d), d }}
+	return ReceiveOption{func(r *receiver) { r.visibility = roundTTL(d) }}
 }
 
 // MaxAttempts marks jobs dead instead of delivering them more than n times. If n is 0, attempts are unlimited.
@@ -122,7 +122,6 @@ type receiver struct {
 	op                    string
 	limit, maxAttempts    int
 	visibility, wait      time.Duration
-	givenVisibility       time.Duration // visibility before it was rounded
 	ordered, skipSuspects bool
 	// revision is the store's revision at the last claim. watch reports the changes after it.
 	revision uint64
@@ -136,10 +135,8 @@ func (r *receiver) check() *Error {
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the maximum number of attempts must be between 0 and %d", math.MaxInt32)
 	case r.wait < 0:
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the wait must not be negative")
-	case checkTTL(r.op, r.visibility) != nil:
-		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "invalid visibility timeout %v: must be positive and at most ten years", r.visibility)
 	}
-	return r.q.check(r.op)
+	return firstOf(checkDuration(r.op, "visibility timeout", r.visibility), r.q.check(r.op))
 }
 
 // run returns at least one job, or an error.
@@ -147,7 +144,6 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	if e := r.check(); e != nil {
 		return nil, e
 	}
-	r.q.c.warnIfUnitless(r.givenVisibility)
 	ctx, detach, err := r.q.c.attach(ctx)
 	if err != nil {
 		return nil, (&request{op: r.op}).contextError(err, &attemptLog{})

@@ -75,11 +75,11 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // Work calls handle for each job until ctx is done. It outlasts outages and restores of the cluster.
 //
-// If handle returns nil, the job is acknowledged. If it returns an error, panics or exceeds the [JobTimeout],
-// the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts], 25 by default, or a
-// [Permanent] error, it becomes a dead letter. A handler may also end the job itself, for example with
-// [Job.Done] to commit writes exactly once. Failures and outages are logged to Config.Logger, or to
-// [slog.Default] if that is nil.
+// If handle returns nil before its context is canceled, the job is acknowledged. If it returns an error, panics
+// or exceeds the [JobTimeout], the error is recorded and the job is retried after a [Backoff]. After
+// [MaxAttempts], 25 by default, or a [Permanent] error, it becomes a dead letter. A handler may also end the job
+// itself with [Job.Done], to commit writes exactly once, or because it has finished the job although its context
+// was canceled. Failures and outages are logged to Config.Logger, or to [slog.Default] if that is nil.
 //
 // The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job is lost.
 // A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker could have it. A
@@ -165,7 +165,8 @@ func (w *worker) check() *Error {
 	case w.firstBackoff < 0 || w.maxBackoff < w.firstBackoff || w.maxBackoff > 365*24*time.Hour:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the backoff must be between 0 and its limit, which may be a year")
 	}
-	return w.receiver.check()
+	return firstOf(checkUnit(w.op, "job timeout", w.timeout), checkUnit(w.op, "shutdown grace", w.grace),
+		checkUnit(w.op, "backoff", w.firstBackoff), checkUnit(w.op, "backoff limit", w.maxBackoff), w.receiver.check())
 }
 
 // receiveAll claims jobs for all free slots, and starts them, until ctx is done.
@@ -314,7 +315,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	}
 	freeClaimed()
 	if err == nil {
-		if err = job.Done(w.ending); errors.Is(err, ErrJobLost) && job.group != "" {
+		if err = job.acknowledge(w.ending, nil); errors.Is(err, ErrJobLost) && job.group != "" {
 			_ = w.q.nack(w.ending, job.id, job.receipt, nack{refund: true}, &noParams) // a deleted job blocks its group until it is nacked
 		}
 	} else {
@@ -324,6 +325,10 @@ func (w *worker) process(ctx context.Context, job *Job) {
 		w.log.Warn("trivet: a job's outcome was not confirmed, so it may run again", "queue", w.q.name, "job", job.id, "error", err)
 	}
 }
+
+// errUnfinished is the outcome of a handler that returned nil after its context was canceled. It may have merely
+// left its loop, so its job is not acknowledged.
+var errUnfinished = errors.New("the handler returned without calling Done")
 
 // attempt calls the handler, unless Work's context is done or the job is lost. interrupted is set if shutdown
 // or the loss of the job cut the attempt short, so that err is not the job's fault. If the handler of a grouped
@@ -352,7 +357,9 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 			}
 			result <- err
 		}()
-		err = w.handle(ctx, job)
+		if err = w.handle(ctx, job); err == nil && ctx.Err() != nil && !job.ended.Load() {
+			err = errUnfinished
+		}
 	}()
 	select {
 	case err = <-result:
@@ -379,6 +386,9 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 
 func (w *worker) nackFor(job *Job, err error, interrupted bool) nack {
 	if interrupted {
+		if err == errUnfinished {
+			w.log.Warn("trivet: a canceled handler returned without calling Done, so its job is released", "queue", w.q.name, "job", job.id)
+		}
 		return nack{refund: true}
 	}
 	n := nack{reason: fmt.Sprint(err), dead: errors.As(err, new(permanentError)) || w.maxAttempts > 0 && job.attempt >= w.maxAttempts}

@@ -311,7 +311,7 @@ func TestAHandlerThatIgnoresItsTimeoutBlocksOnlyItsGroup(t *testing.T) {
 		enqueue(t, q, "next", client.Group("a"))
 		enqueue(t, q, "other", client.Group("b"))
 		enqueue(t, q, "stuck", client.Group("c"))
-		stop := startWork(t, q, func(_ context.Context, job *client.Job) error {
+		stop := startWork(t, q, func(ctx context.Context, job *client.Job) error {
 			switch string(job.Value()) {
 			case "slow":
 				time.Sleep(10 * time.Second)
@@ -319,7 +319,7 @@ func TestAHandlerThatIgnoresItsTimeoutBlocksOnlyItsGroup(t *testing.T) {
 				<-t.Context().Done()
 			}
 			finished <- string(job.Value())
-			return nil
+			return job.Done(ctx)
 		}, client.JobTimeout(time.Second), client.MaxAttempts(1), client.ShutdownGrace(0))
 		order := []string{<-finished, <-finished, <-finished}
 		stop()
@@ -354,7 +354,7 @@ func TestOutageCancelsAJobHandlerButKeepsItsGroupBlocked(t *testing.T) {
 					time.Sleep(30 * time.Second)
 				}
 				runs <- fmt.Sprint(string(job.Value()), " ", context.Cause(ctx) == client.ErrJobLost, " ", errors.Is(job.Err(), client.ErrJobLost))
-				return nil
+				return job.Done(ctx)
 			}, client.Visibility(3*time.Second))()
 		}
 		time.Sleep(time.Second)
@@ -515,5 +515,37 @@ func TestAnIdleWorkerLogsAnOutageAndItsEnd(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		stop()
 		require.Regexp(t, `(?s)WARN.*not responding.*INFO.*receiving jobs again`, logged.String())
+	})
+}
+
+func TestCanceledJobIsAcknowledgedOnlyByDone(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		q := c.Queue("q")
+		handle := func(ctx context.Context, job *client.Job) error {
+			if string(job.Value()) == "quick" {
+				time.Sleep(2 * time.Second)
+				return nil
+			}
+			if <-ctx.Done(); string(job.Value()) == "done" {
+				return job.Done(ctx, client.OpAdd("results", 1))
+			}
+			return nil
+		}
+		for _, value := range []string{"quick", "done", "unfinished"} {
+			enqueue(t, q, value)
+		}
+		stop := startWork(t, q, handle, client.Concurrency(3), client.MaxAttempts(1), client.ShutdownGrace(4*time.Second))
+		time.Sleep(time.Second)
+		stop()
+		requireStats(t, q, client.QueueStats{Ready: 1})
+		require.Equal(t, "1", string(mustGet(t, c, "results").Value))
+
+		// The shutdown did not count as an attempt, but a timeout does.
+		enqueue(t, q, "done")
+		stop = startWork(t, q, handle, client.MaxAttempts(1), client.JobTimeout(time.Second))
+		time.Sleep(5 * time.Second)
+		stop()
+		require.Equal(t, map[string]string{"unfinished": "1 timed out after 1s: the handler returned without calling Done"}, deadLetters(t, q))
+		require.Equal(t, "2", string(mustGet(t, c, "results").Value))
 	})
 }

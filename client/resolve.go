@@ -33,6 +33,8 @@ type ticket struct {
 	err      *Error
 	// lost is set once the outcome can no longer be determined.
 	lost bool
+	// update is set for the commit of an Update, which writes nothing unless its comparisons hold.
+	update bool
 }
 
 // ensureTicket returns the call's ticket, creating it if necessary.
@@ -69,6 +71,12 @@ func (t *ticket) setOps(ops []Op) {
 	t.ops = ops
 }
 
+func (t *ticket) markAsUpdate() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.update = true
+}
+
 // recordIn notifies the client's caches of the write, if it is now known to be applied.
 func (t *ticket) recordIn(l *caches) {
 	t.mu.Lock()
@@ -101,7 +109,8 @@ func (t *ticket) giveUp() {
 
 // Resolution is the final outcome of a write.
 type Resolution struct {
-	// Applied reports whether the write was applied. If it is false, the write never will be.
+	// Applied reports whether the write was applied. If it is false, the write never will be. An Update
+	// whose commit conflicted was not applied, and has ErrConflict in Err.
 	Applied bool
 	// If the write was applied, the corresponding field is set: Put, Delete (also for DeleteRange),
 	// Add (also for Increment), Touch, Patch, Enqueue, Txn, or Lease (for LeaseGrant and LeaseRevoke).
@@ -175,6 +184,8 @@ func (t *ticket) resolution(op, node string) (*Resolution, *Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
+	case t.update && t.result != nil && !t.result.GetTxn().GetSucceeded():
+		return &Resolution{Err: refusal(op, trivetpb.Code_PRECONDITION_FAILED, "the update conflicted with a concurrent write, and wrote nothing")}, nil
 	case t.known && t.result != nil:
 		return resolutionOf(t.kind, t.result), nil
 	case t.known:

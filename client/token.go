@@ -119,7 +119,6 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 		if e := checkTTL(op, t.TTL); e != nil {
 			return Token{}, e
 		}
-		c.warnIfUnitless(t.TTL)
 		doc.TTL = roundTTL(t.TTL).String()
 	}
 	for _, rule := range t.Rules {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,7 +26,9 @@ type Tx struct {
 	yielded time.Duration
 	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
 	readFailed bool
-	over       bool
+	// refused is the error of the first write that could not be buffered. It prevents the commit.
+	refused error
+	over    bool
 }
 
 var errTxOver = errors.New("trivet: Tx used after its function returned")
@@ -82,7 +85,7 @@ func (tx *Tx) notFound(key string) error {
 // to the key only if the Tx has read it.
 //
 // Put returns [ErrBadRequest] for an invalid key or option and [ErrTooLarge] for too many keys. The
-// write is then omitted; return the error to abort the update.
+// update then fails with that error, unless its function returns another.
 func (tx *Tx) Put(key string, value []byte, opts ...OpPutOption) error {
 	return tx.Do(OpPut(key, append([]byte{}, value...), opts...))
 }
@@ -97,7 +100,17 @@ func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
 // A put or delete replaces an earlier put or delete of the same key. Any other write must be the
 // only one to its key, and Get cannot read that key afterwards. Get does not reflect OpDeleteRange
 // or OpTxn.
-func (tx *Tx) Do(ops ...Op) error {
+func (tx *Tx) Do(ops ...Op) error { return tx.abortOn(tx.buffer(ops)) }
+
+// abortOn returns err, the outcome of a write. Unless that is nil, the Tx will not commit.
+func (tx *Tx) abortOn(err error) error {
+	if !tx.over && tx.refused == nil {
+		tx.refused = err
+	}
+	return err
+}
+
+func (tx *Tx) buffer(ops []Op) error {
 	for _, op := range ops {
 		writesKey := op.key != "" && !op.reads()
 		at, again := tx.written[op.key]
@@ -134,14 +147,24 @@ func (tx *Tx) check(tooMany bool) *Error {
 	return nil
 }
 
-// first returns the lowest key that was read, other than the record.
-func (tx *Tx) first() (first string) {
-	for key := range tx.read {
-		if key != tx.record && (first == "" || key < first) {
-			first = key
+// conflicts returns, in order, the keys that have changed since they were read, other than the record. It is called
+// after a commit has conflicted, so that other commits pay nothing for it. It returns nil if it cannot tell.
+func (tx *Tx) conflicts() (changed []string) {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(tx.read)), func(key string) bool { return key == tx.record })
+	if len(keys) < 2 {
+		return keys
+	}
+	txn := tx.c.Txn()
+	for _, key := range keys {
+		txn.Then(OpTxn(tx.c.Txn().If(Unchanged(tx.read[key]))))
+	}
+	res, _ := txn.Commit(tx.ctx, Stale()) // the client has seen the revision of the conflict
+	for i, r := range res.Results {
+		if !r.Txn.Succeeded {
+			changed = append(changed, keys[i])
 		}
 	}
-	return first
+	return changed
 }
 
 // commit executes ops if the guards hold and nothing that was read has changed. With no ops or guards it only
@@ -158,5 +181,9 @@ func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 	for _, g := range guards {
 		opts = append(opts, GuardOption{g})
 	}
-	return txn.Commit(tx.ctx, opts...)
+	result, err := txn.Commit(tx.ctx, opts...)
+	if e, ok := err.(*Error); ok && e.ticket != nil {
+		e.ticket.markAsUpdate()
+	}
+	return result, err
 }

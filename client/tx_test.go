@@ -4,10 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"math"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
@@ -139,8 +144,6 @@ func TestUpdateCommitsTypedViewAndQueueOperationsTogether(t *testing.T) {
 			require.NoError(t, tx.Do(client.OpIncrement("total", 1), out.OpEnqueue([]byte("y")), job.OpDone()))
 			_, err := tx.Get("total")
 			require.ErrorIs(t, err, client.ErrBadRequest)
-			require.ErrorIs(t, tx.Put("total", nil), client.ErrBadRequest)
-			require.ErrorIs(t, client.JSON[func()](c, "f/").In(tx).Put("f", func() {}), client.ErrDocument)
 			return numbers.In(tx).Put("b", 7)
 		})
 		require.NoError(t, err)
@@ -169,4 +172,103 @@ func TestCacheOfAnUnchangedRangeSurvivesCompaction(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "1", string(it.Value))
 	}, trivettest.History(10))
+}
+
+func TestUpdateCommitsNothingAfterARefusedWrite(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx, numbers := t.Context(), client.JSON[float64](c, "")
+		before := mustPut(t, c, "text", "no number").Revision
+		set := func(to float64) func(*float64, bool) error {
+			return func(n *float64, _ bool) error { *n = to; return nil }
+		}
+		for name, refused := range map[string]func(*client.Tx) error{
+			"Put":          func(tx *client.Tx) error { return tx.Put("", nil) },
+			"Delete":       func(tx *client.Tx) error { return tx.Delete("") },
+			"second write": func(tx *client.Tx) error { return tx.Do(client.OpAdd("n", 1), client.OpPut("n", nil)) },
+			"too many": func(tx *client.Tx) error {
+				return tx.Do(slices.Repeat([]client.Op{c.Queue("q").OpEnqueue(nil)}, 600)...)
+			},
+			"view's Put":    func(tx *client.Tx) error { return numbers.In(tx).Put("n", math.NaN()) },
+			"view's Delete": func(tx *client.Tx) error { return numbers.In(tx).Delete("") },
+			"encoding":      func(tx *client.Tx) error { return errorOfCall(numbers.In(tx).Update("n", set(math.NaN()))) },
+			"decoding":      func(tx *client.Tx) error { return errorOfCall(numbers.In(tx).Update("text", set(1))) },
+			"reading":       func(tx *client.Tx) error { return errorOfCall(numbers.In(tx).Update("", set(1))) },
+		} {
+			var first error
+			ignore := func(tx *client.Tx) (int, error) {
+				_ = tx.Put("before", nil)
+				first = refused(tx)
+				_ = tx.Put("after", nil)
+				return 1, nil
+			}
+			_, err := c.Update(ctx, func(tx *client.Tx) error { return errorOfCall(ignore(tx)) })
+			require.Error(t, first, name)
+			require.Equal(t, first, err, name)
+			_, err = client.UpdateOnce(ctx, c, client.Once{Prefix: "once/", Key: "k"}, ignore)
+			require.Equal(t, first, err, name)
+		}
+		res, err := c.Update(ctx, func(tx *client.Tx) error {
+			_, _ = tx.Get("missing")
+			_, _ = numbers.In(tx).Update("n", func(*float64, bool) error { return errors.New("skip this document") })
+			return tx.Put("after", nil)
+		})
+		require.NoError(t, err)
+		require.Equal(t, before+1, res.Revision)
+	})
+}
+
+func TestResolveReportsAnUpdateAsAppliedOnlyIfItWrote(t *testing.T) {
+	for _, conflicts := range []bool{false, true} {
+		alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+			mustPut(t, c, "n", "0")
+			_, err := client.JSON[int](c, "").Update(shortly(t), "n", func(n *int, _ bool) error {
+				if *n++; conflicts {
+					mustPut(t, c, "n", "0")
+				}
+				cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.Times(1000))
+				return nil
+			})
+			require.ErrorIs(t, err, client.ErrUnknown)
+			cluster.Heal()
+			res, err := c.Resolve(t.Context(), err)
+			require.NoError(t, err)
+			require.Equal(t, string(mustGet(t, c, "n").Value) == "1", res.Applied)
+			require.Equal(t, conflicts, errors.Is(res.Err, client.ErrConflict))
+		})
+	}
+}
+
+// Each update reads a key of its own, which sorts before or after the contended key, and may be newer.
+func TestUpdatesTakeTurnsOnTheKeyThatConflicted(t *testing.T) {
+	const callers = 32
+	for _, own := range []string{"a/", "z/"} {
+		for _, exists := range []bool{false, true} {
+			alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+				var runs atomic.Int64
+				var all sync.WaitGroup
+				if exists {
+					mustPut(t, c, "m", "0")
+					for i := range callers {
+						mustPut(t, c, fmt.Sprint(own, i), "0")
+					}
+				}
+				for i := range callers {
+					all.Go(func() {
+						_, err := c.Update(t.Context(), func(tx *client.Tx) error {
+							runs.Add(1)
+							for _, key := range []string{fmt.Sprint(own, i), "m"} {
+								_, _ = client.JSON[int](c, "").In(tx).Update(key, func(n *int, _ bool) error { *n++; return nil })
+							}
+							time.Sleep(5 * time.Millisecond)
+							return nil
+						})
+						assert.NoError(t, err)
+					})
+				}
+				all.Wait()
+				assert.Equal(t, fmt.Sprint(callers), string(mustGet(t, c, "m").Value))
+				assert.LessOrEqual(t, runs.Load(), int64(2*callers), "%s, exists: %t", own, exists)
+			})
+		}
+	}
 }

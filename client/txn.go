@@ -83,7 +83,6 @@ func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 	if e := t.check(op, 1); e != nil {
 		return TxnResult{}, e
 	}
-	t.c.warnOfUnitlessOps(t)
 	if write && p.asksFreshness() {
 		return TxnResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "freshness options require a read-only transaction without guards")
 	}

@@ -133,9 +133,10 @@ func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Do
 // and for other errors.
 //
 // Only what f changes is rewritten, so fields that T lacks and numbers that T would round are
-// preserved. The exception is an array element that f modifies while it also moves or removes
-// elements of that array (or seems to, if they lack IDs), or that gets another ID. A field that the
-// document lacks stays missing while it has its zero value; to store that value, use [View.Patch].
+// preserved. An array element is recognized by its field "id", or else by its unchanged value. If f
+// edits or replaces an element that has such fields but no unique ID, Update fails with [ErrDocument].
+// A field that the document lacks stays missing while it has its zero value; to store that value, use
+// [View.Patch].
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
 	_, err := v.c.Update(ctx, func(tx *Tx) (err error) {
@@ -260,7 +261,7 @@ func (v View[T]) document(it Item) (Document[T], error) {
 func (v View[T]) encode(key string, value T) ([]byte, *Error) {
 	text, err := marshalDocument(&value)
 	if err == nil {
-		text, err = losslessEncoding(&value, text, func(plain []byte) []byte { return plain })
+		text, err = losslessEncoding(&value, text, func(plain []byte) ([]byte, error) { return plain, nil })
 	}
 	if err != nil {
 		return nil, v.fails("encode", v.prefix+key, err)

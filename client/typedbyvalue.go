@@ -17,7 +17,7 @@ import (
 // pointer marshalers. If byPointer loses data that marshaling by value keeps, it passes the by-value encoding
 // to byValue and returns the result. It fails if a pointer marshaler omits data and marshaling by value would
 // lose other data.
-func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []byte) []byte) ([]byte, error) {
+func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []byte) ([]byte, error)) ([]byte, error) {
 	marshalers := pointerMarshalersOf(reflect.TypeFor[T]())
 	if !marshalers.present {
 		return byPointer, nil
@@ -31,8 +31,10 @@ func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []by
 	if readable && encodeAlike(fromPointer, *value) {
 		return byPointer, nil
 	}
-	text := byValue(plain)
+	text, err := byValue(plain)
 	switch {
+	case err != nil:
+		return nil, err
 	case !readable && bytes.Count(text, []byte("{}")) > bytes.Count(byPointer, []byte("{}")):
 		return byPointer, nil // a type with private fields, which can be encoded but not decoded
 	case json.Unmarshal(text, &fromValue) != nil, !encodeAlike(&fromValue, value):

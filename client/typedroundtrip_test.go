@@ -229,3 +229,27 @@ func TestViewStoresFieldsThatAPointerMarshalerOmits(t *testing.T) {
 		require.ErrorContains(t, err, "*client_test.account")
 	})
 }
+
+func TestUpdateFailsRatherThanGuessWhichElementChanged(t *testing.T) {
+	type team struct {
+		Members []struct {
+			Email string `json:"email"`
+			Note  string `json:"note,omitempty"`
+		} `json:"members"`
+	}
+	rename := func(v *team) { v.Members[0].Email = "bob" }
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		requireUpdatedTo(t, c, `{"x":1,"members":[{"email":"ann","note":""}]}`, rename, `{"x":1,"members":[{"email":"bob"}]}`)
+		for _, admin := range []string{"true", "false"} {
+			before := mustPut(t, c, "d", `{"members":[{"email":"ann","admin":`+admin+`}]}`).Revision
+			_, err := client.JSON[team](c, "").Update(t.Context(), "d", func(v *team, _ bool) error { rename(v); return nil })
+			requireError(t, err, client.NotApplied, client.ErrDocument)
+			require.ErrorContains(t, err, `"/members"`)
+			require.Equal(t, before, mustGet(t, c, "d").ModRevision)
+		}
+		type outer struct{ User renamed }
+		mustPut(t, c, "d", `{"x":1,"User":{"legacy":"a"}}`)
+		_, err := client.JSON[outer](c, "").Update(t.Context(), "d", func(v *outer, _ bool) error { v.User.Name = "b"; return nil })
+		requireError(t, err, client.NotApplied, client.ErrDocument)
+	})
+}

@@ -34,13 +34,14 @@ func (t TxView[T]) Put(key string, value T, opts ...OpPutOption) error {
 // Delete deletes a document at commit.
 func (t TxView[T]) Delete(key string) error { return t.tx.Delete(t.v.prefix + key) }
 
-// Update is like [View.Update], but calls f once and leaves the commit to the Tx.
+// Update is like [View.Update], but calls f once and leaves the commit to the Tx. Any error but that of f
+// prevents the commit.
 func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, error) {
 	var none T
 	doc, err := t.Get(key)
 	exists := err == nil
 	if !exists && !errors.Is(err, ErrNotFound) {
-		return none, err
+		return none, t.tx.abortOn(err)
 	}
 	var before []byte
 	if exists {
@@ -51,7 +52,7 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	}
 	text, err := encodeChange(doc.Item.Value, before, &doc.Value)
 	if err != nil {
-		return none, t.v.fails("encode", t.v.prefix+key, err)
+		return none, t.tx.abortOn(t.v.fails("encode", t.v.prefix+key, err))
 	}
 	op := OpPut(t.v.prefix+key, text)
 	if at, written := t.tx.written[op.key]; written {
@@ -74,7 +75,11 @@ func encodeChange[T any](stored, before []byte, value *T) ([]byte, error) {
 	}
 	byPointer := func(v *T) ([]byte, error) { return json.Marshal(v) }
 	byValue := func(v *T) ([]byte, error) { return json.Marshal(*v) }
-	return losslessEncoding(value, mergeChange(stored, before, after, byPointer), func(plain []byte) []byte {
+	merged, err := mergeChange(stored, before, after, byPointer)
+	if err != nil {
+		return nil, err
+	}
+	return losslessEncoding(value, merged, func(plain []byte) ([]byte, error) {
 		return mergeChange(stored, reencode(stored, byValue), plain, byValue)
 	})
 }
@@ -83,17 +88,28 @@ func encodeChange[T any](stored, before []byte, value *T) ([]byte, error) {
 // the minimal merge would not decode to the same value as after, it adds the missing members too, or finally
 // replaces the whole document. That can be necessary when a custom decoder requires a missing member or prefers
 // a preserved one.
-func mergeChange[T any](stored, before, after []byte, marshal func(*T) ([]byte, error)) []byte {
+func mergeChange[T any](stored, before, after []byte, marshal func(*T) ([]byte, error)) ([]byte, error) {
 	if before == nil || bytes.Equal(stored, before) {
-		return after
+		return after, nil
 	}
 	want := reencode(after, marshal)
 	for _, mode := range []jsonmerge.Mode{jsonmerge.Sparse, jsonmerge.Complete} {
-		if merged := mode.Merge(stored, before, after); bytes.Equal(reencode(merged, marshal), want) {
-			return merged
+		merged, err := mode.Merge(stored, before, after, declaresAll[T])
+		if err != nil || bytes.Equal(reencode(merged, marshal), want) {
+			return merged, err
 		}
 	}
-	return after
+	if !declaresAll[T](stored) {
+		return nil, errors.New("a custom decoder misreads the changed document, and replacing it would lose the fields that the type lacks")
+	}
+	return after, nil
+}
+
+// declaresAll reports whether T declares every member of a document.
+func declaresAll[T any](text []byte) bool {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d.Decode(new(T)) == nil
 }
 
 // reencode returns a document as T represents it, or nil if T cannot.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/maphash"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 )
@@ -111,16 +112,30 @@ func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
 	return d
 }
 
-// take waits for the turn and returns the function that ends it. It returns nil after turnTimeout, or if ctx
-// ends first.
-func (t *updateTurn) take(ctx context.Context) (end func()) {
-	timer := time.NewTimer(turnTimeout)
+// heldTurn is the turn that an update holds. The zero value holds none.
+type heldTurn struct{ *updateTurn }
+
+// moveTo waits for the turn of one of the keys that conflicted, unless it already holds one of theirs. It reports
+// whether it took a turn, and gives up after turnTimeout or when ctx ends.
+func (h *heldTurn) moveTo(ctx context.Context, turns *updateTurns, conflicts []string) bool {
+	if len(conflicts) == 0 || slices.ContainsFunc(conflicts, func(key string) bool { return turns.of(key) == h.updateTurn }) {
+		return false
+	}
+	h.release()
+	turn, timer := turns.of(conflicts[0]), time.NewTimer(turnTimeout)
 	defer timer.Stop()
 	select {
-	case t.taken <- struct{}{}:
-		return func() { <-t.taken }
+	case turn.taken <- struct{}{}:
+		h.updateTurn = turn
 	case <-timer.C:
 	case <-ctx.Done():
 	}
-	return nil
+	return h.updateTurn != nil
+}
+
+func (h *heldTurn) release() {
+	if h.updateTurn != nil {
+		<-h.taken
+		h.updateTurn = nil
+	}
 }

@@ -14,9 +14,6 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 	if e := firstOf(op.check(name, 0), p.checkGuards(name)); e != nil {
 		return nil, e
 	}
-	if op.params != nil {
-		c.warnIfUnitless(op.givenTTL)
-	}
 	if p.hasIdempotencyKey {
 		return c.writeKeyed(ctx, kind, name, op, p)
 	}

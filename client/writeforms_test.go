@@ -64,7 +64,7 @@ func TestIdempotencyKeyDeduplicatesAWriteInEveryRequestFormat(t *testing.T) {
 				overHTTP("POST", "/v1/txn", `{"if":[{"key":"d","target":"version","op":">","number":0}],"then":[
 					{"op":"txn","then":[{"op":"patch","key":"d","json":{"a":2},"add":[{"field":"/n","delta":1}]}]},{"op":"range","prefix":"d","count_only":true}]}`),
 			},
-			"time":    {differs(time.Time{}), differs("0001-01-01T00:00:00Z")},
+			"time": {differs(time.Time{}), differs("0001-01-01T00:00:00Z")},
 		} {
 			for i, first := range forms {
 				key, before := fmt.Sprint(name, i), mustPut(t, c, "mark", "").Revision
@@ -125,7 +125,7 @@ func TestFractionalTTLsAndJobDelaysAreRoundedUp(t *testing.T) {
 			require.NoError(t, err)
 			return string(response)
 		}
-		for given, want := range map[time.Duration]time.Duration{1: time.Second, time.Second / 2: time.Second, time.Hour + 1: time.Hour + time.Millisecond} {
+		for given, want := range map[time.Duration]time.Duration{time.Millisecond: time.Second, time.Second / 2: time.Second, time.Hour + 1: time.Hour + time.Millisecond} {
 			mustPut(t, c, "k", "", client.WithTTL(given))
 			touched, err := c.Touch(ctx, "k")
 			require.NoError(t, err)

@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"time"
 
 	"trivet/internal/trivetpb"
 	"trivet/internal/units"
@@ -12,8 +11,6 @@ import (
 
 // Server limits.
 const (
-	minTTL = time.Second
-	maxTTL = 10 * 365 * 24 * time.Hour
 	// maxIdempotencyKey is the longest idempotency key, in characters.
 	maxIdempotencyKey = 128
 	// maxLockName is the longest name of a lock, in bytes.
@@ -47,9 +44,12 @@ func (r *request) addGuardsAndKey(p *params) *Error {
 	return nil
 }
 
-// checkGuards validates guards before they are sent, because a member rejects a whole batch if one call's
-// guards are invalid.
+// checkGuards validates the condition and the guards before they are sent, because a member rejects a whole batch
+// if one call's guards are invalid.
 func (p *params) checkGuards(op string) *Error {
+	if p.condition.kind == contradictory {
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the conditions contradict each other; IfRevision(0) means that the key does not exist")
+	}
 	if len(p.guards) > maxGuards {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "a write may have at most %d guards, got %d", maxGuards, len(p.guards))
 	}
@@ -126,21 +126,6 @@ func (p *params) checkLease(op string) *Error {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "the expiry time is unset, or not between the years 1970 and 9999")
 	case p.hasTTL:
 		return checkTTL(op, p.ttl)
-	}
-	return nil
-}
-
-// roundTTL rounds a valid TTL up to what every server accepts: whole milliseconds, and at least a second.
-func roundTTL(ttl time.Duration) time.Duration {
-	if ttl <= 0 || ttl > maxTTL {
-		return ttl
-	}
-	return (max(ttl, minTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
-}
-
-func checkTTL(op string, ttl time.Duration) *Error {
-	if ttl <= 0 || ttl > maxTTL {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "invalid TTL %v: must be positive and at most ten years", ttl)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func TestGuide(t *testing.T) {
 
 	_, err = sales.Put(ctx, "2", Order{"ann", "paid", time.Now().Add(time.Second)})
 	require.NoError(t, err)
-	_, err = c.CreateIndex(ctx, "sales", client.IndexSpec{Prefix: "sales/", Strict: true, Fields: []client.IndexField{
+	_, err = c.CreateIndex(ctx, "sales", client.IndexSpec{Prefix: "sales/", Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText},
 		{Field: "/status", Type: client.IndexText},
 		{Field: "/created", Type: client.IndexTime},

@@ -78,7 +78,7 @@ func orders(ctx context.Context, c *client.Client) {
 	go func() { check(mail.Work(ctx, send, client.Concurrency(4))) }()
 
 	// need: pages
-	_, err := c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Strict: true, Fields: []client.IndexField{
+	_, err := c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime}}})
 	check(err)
 	handle("GET /orders/{customer}", func(w http.ResponseWriter, r *http.Request) error {

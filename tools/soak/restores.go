@@ -93,7 +93,7 @@ func (r restoreTrial) backUp(ctx context.Context, batches int) error {
 	m.Data, m.Args = filepath.Join(r.files, "data"), []string{"--quota", "8GiB"}
 	_, err = r.withMember(ctx, m, func(source *client.Client) error {
 		for i, field := range r.shape.indexes {
-			if _, err := source.CreateIndex(ctx, fmt.Sprint("index", i), client.IndexSpec{Prefix: loadPrefix, Fields: []client.IndexField{field}}); err != nil {
+			if _, err := source.CreateIndex(ctx, fmt.Sprint("index", i), client.IndexSpec{Prefix: loadPrefix, Lenient: true, Fields: []client.IndexField{field}}); err != nil {
 				return err
 			}
 		}

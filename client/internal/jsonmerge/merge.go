@@ -19,19 +19,50 @@ const (
 // Merge applies the changes from before to after to the stored document, and returns the result. before is the
 // stored document as the Go type re-encodes it, and after is the encoding of the modified value. All three must
 // be valid JSON. Values that did not change keep their stored bytes.
-func (m Mode) Merge(stored, before, after []byte) []byte {
+//
+// Merge fails if it cannot tell which array element the data that the type lacks belongs to. declaresAll reports
+// whether the type declares every member of a document.
+func (m Mode) Merge(stored, before, after []byte, declaresAll func(document []byte) bool) ([]byte, error) {
+	merge := merger{mode: m, declaresAll: declaresAll}
+	merged := merge.values(stored, before, after)
+	return merged, merge.err
+}
+
+// merger is the state of one Merge.
+type merger struct {
+	mode        Mode
+	declaresAll func([]byte) bool
+	// path holds the members and elements that enclose the value being merged, outermost first.
+	path []child
+	err  error
+}
+
+// within returns the result of merge, which merges the value of c.
+func (m *merger) within(c child, merge func() []byte) []byte {
+	m.path = append(m.path, c)
+	merged := merge()
+	m.path = m.path[:len(m.path)-1]
+	return merged
+}
+
+// child merges the changes from before to after into the value of c.
+func (m *merger) child(c child, before, after []byte) []byte {
+	return m.within(c, func() []byte { return m.values(c.value, before, after) })
+}
+
+func (m *merger) values(stored, before, after []byte) []byte {
 	stored = bytes.TrimSpace(stored)
 	switch {
 	case bytes.Equal(before, after):
 		return stored
 	case stored[0] == 'n' && before[0] == '{' && after[0] == '{': // null decodes as a zero struct
-		return m.mergeObjects(nil, children(before), children(after))
+		return m.objects(nil, children(before), children(after))
 	case stored[0] != before[0] || stored[0] != after[0]:
 		return after
 	case stored[0] == '{':
-		return m.mergeObjects(children(stored), children(before), children(after))
+		return m.objects(children(stored), children(before), children(after))
 	case stored[0] == '[':
-		return m.mergeArrays(children(stored), children(before), children(after))
+		return m.arrays(children(stored), children(before), children(after))
 	}
 	return after
 }
@@ -85,7 +116,7 @@ func byName(list []child) map[string][]byte {
 	return values
 }
 
-func (m Mode) mergeObjects(stored, before, after []child) []byte {
+func (m *merger) objects(stored, before, after []child) []byte {
 	has, was, is := byName(stored), byName(before), byName(after)
 	// encoding/json matches struct fields case-insensitively, so "Name" may stand for "name".
 	aliases := map[string]string{}
@@ -107,9 +138,9 @@ func (m Mode) mergeObjects(stored, before, after []child) []byte {
 		case was[name] != nil && is[name] == nil:
 			continue
 		case was[name] != nil:
-			c.value = m.Merge(c.value, was[name], is[name])
+			c.value = m.child(c, was[name], is[name])
 		case is[name] != nil && is[name][0] == '{' && c.value[0] == '{': // before omits the struct, but the stored one may have unknown members
-			c.value = m.mergeObjects(children(c.value), nil, children(is[name]))
+			c.value = m.within(c, func() []byte { return m.objects(children(c.value), nil, children(is[name])) })
 		case is[name] != nil:
 			c.value = is[name]
 		}
@@ -119,50 +150,13 @@ func (m Mode) mergeObjects(stored, before, after []child) []byte {
 		if has[c.name] != nil {
 			continue
 		}
-		if old := was[c.name]; old != nil && m == Sparse {
+		if old := was[c.name]; old != nil && m.mode == Sparse {
 			if bytes.Equal(old, c.value) {
 				continue
 			}
-			c.value = m.Merge([]byte("null"), old, c.value)
+			c.value = m.values([]byte("null"), old, c.value)
 		}
 		merged = append(merged, c)
 	}
 	return join('{', '}', merged)
-}
-
-// mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed element is
-// merged with the stored element at the same position only if no element seems to have moved or been removed.
-// Otherwise its identity is unknown, and it could inherit the members of another element.
-func (m Mode) mergeArrays(stored, before, after []child) []byte {
-	if len(stored) != len(before) {
-		return join('[', ']', after)
-	}
-	stayed := func(i int) bool {
-		return i < len(before) && i < len(after) && bytes.Equal(before[i].value, after[i].value)
-	}
-	left := map[string][]int{} // old positions of the elements that moved or changed, by value
-	for i, c := range before {
-		if !stayed(i) {
-			left[string(c.value)] = append(left[string(c.value)], i)
-		}
-	}
-	merged := make([]child, len(after))
-	inPlace := len(after) >= len(before)
-	var changed []int
-	for i, c := range after {
-		switch from := left[string(c.value)]; {
-		case stayed(i):
-			merged[i] = stored[i]
-		case len(from) > 0:
-			merged[i], left[string(c.value)], inPlace = stored[from[0]], from[1:], false
-		default:
-			merged[i], changed = c, append(changed, i)
-		}
-	}
-	if inPlace {
-		for _, i := range modifiedInPlace(before, after, changed) {
-			merged[i].value = m.Merge(stored[i].value, before[i].value, after[i].value)
-		}
-	}
-	return join('[', ']', merged)
 }

@@ -1,13 +1,16 @@
 package jsonmerge
 
 import (
+	"bytes"
 	"encoding/json"
-	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
+
+func declaresAllButX(document []byte) bool { return !bytes.Contains(document, []byte(`"x"`)) }
 
 func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 	for name, c := range map[string]struct{ stored, before, after, want string }{
@@ -22,61 +25,94 @@ func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 		"other case":        {`{"Name":"a","Tag":"t"}`, `{"name":"a","tag":"t"}`, `{"name":"b"}`, `{"Name":"b"}`},
 		"case in a map":     {`{"A":1}`, `{"A":1}`, `{"A":1,"a":2}`, `{"A":1,"a":2}`},
 		"other type":        {`null`, `{"a":0}`, `{"a":1}`, `{"a":1}`},
-		"element changed":   {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":1},{"a":3},{"a":4}]`, `[{"a":1,"x":1},{"a":3,"x":2},{"a":4}]`},
-		"elements moved":    {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":2},{"a":3}]`, `[{"a":2,"x":2},{"a":3}]`},
-		"removed, changed":  {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":3}]`, `[{"a":3}]`},
 		"fixed-size array":  {`[1,2,3]`, `[1,2]`, `[1,5]`, `[1,5]`},
 	} {
-		require.Equal(t, c.want, string(Sparse.Merge([]byte(c.stored), []byte(c.before), []byte(c.after))), name)
+		merged, err := Sparse.Merge([]byte(c.stored), []byte(c.before), []byte(c.after), declaresAllButX)
+		require.NoError(t, err, name)
+		require.Equal(t, c.want, string(merged), name)
 	}
 }
 
-// Each element is a string of members that the type knows. A stored element also has its position in "x".
-func TestMergeNeverMovesUnknownFieldsToAnotherArrayElement(t *testing.T) {
-	array := func(elements []string, unknown bool) []byte {
-		var list []child
-		for i, members := range elements {
-			if unknown {
-				members += fmt.Sprintf(`,"x":%d`, i+1)
-			}
-			list = append(list, child{value: []byte("{" + members + "}")})
-		}
-		return join('[', ']', list)
-	}
-	ranked := []string{`"rank":1,"city":"Oslo"`, `"rank":2,"city":"Rome"`}
-	for name, c := range map[string]struct {
-		before, after []string
-		want          []int
-	}{
-		"reversed and renumbered":  {ranked, []string{`"rank":1,"city":"Rome"`, `"rank":2,"city":"Oslo"`}, []int{0, 0}},
-		"prepended and renumbered": {ranked[:1], []string{`"rank":1,"city":"Bern"`, `"rank":2,"city":"Oslo"`}, []int{0, 0}},
-		"shifted and renumbered":   {ranked, []string{`"rank":1,"city":"Rome"`, `"rank":2,"city":"Bern"`}, []int{0, 0}},
-		"several positional members": {
-			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Oslo","n":1}`, `"id":2,"y":20,"top":false,"at":{"city":"Rome","n":1}`},
-			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Rome","n":2}`, `"id":2,"y":20,"top":false,"at":{"city":"Oslo","n":2}`}, []int{0, 0},
-		},
-		"the next step starts": {
-			[]string{`"name":"build","state":"running"`, `"name":"test","state":"pending"`},
-			[]string{`"name":"build","state":"done"`, `"name":"test","state":"running"`}, []int{1, 2},
-		},
-		"a successor is appended": {
-			[]string{`"plan":"free","Status":"active"`}, []string{`"plan":"free","Status":"ended"`, `"plan":"pro","Status":"active"`}, []int{1, 0},
-		},
-		"states reversed and renumbered": {
-			[]string{`"id":1,"state":"Ohio"`, `"id":2,"state":"Utah"`}, []string{`"id":1,"state":"Utah"`, `"id":2,"state":"Ohio"`}, []int{0, 0},
-		},
-		"replaced":           {[]string{`"id":"a","n":1`}, []string{`"id":"b","n":1`}, []int{0}},
-		"ranks exchanged":    {ranked, []string{`"rank":2,"city":"Oslo"`, `"rank":1,"city":"Rome"`}, []int{1, 2}},
-		"all incremented":    {[]string{`"id":1,"n":1`, `"id":2,"n":2`}, []string{`"id":1,"n":2`, `"id":2,"n":3`}, []int{1, 2}},
-		"statuses exchanged": {[]string{`"id":7,"s":"on"`, `"id":9,"s":"off"`}, []string{`"id":7,"s":"off"`, `"id":9,"s":"on"`}, []int{1, 2}},
+func TestArrayElementsAreMatchedByIDOrValue(t *testing.T) {
+	const fails = ""
+	for name, c := range map[string]struct{ stored, before, after, want string }{
+		"removed and edited": {`[{"id":1,"x":1},{"id":2,"x":2}]`, `[{"id":1},{"id":2}]`, `[{"id":2,"a":1}]`, `[{"id":2,"x":2,"a":1}]`},
+		"ID in upper case":   {`[{"id":"a","x":1}]`, `[{"ID":"a"}]`, `[{"ID":"b"},{"ID":"a","a":1}]`, `[{"ID":"b"},{"id":"a","x":1,"a":1}]`},
+		"another ID":         {`[{"id":1,"x":1}]`, `[{"id":1}]`, `[{"id":2}]`, `[{"id":2}]`},
+		"moved and inserted": {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":3},{"a":2},{"a":1}]`, `[{"a":3},{"a":2,"x":2},{"a":1,"x":1}]`},
+		"removed":            {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":2}]`, `[{"a":2,"x":2}]`},
+		"neighbor edited":    {`[{"a":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":3},{"a":2}]`, `[{"a":3},{"a":2,"x":2}]`},
+		"other spelling":     {`[{ "B":1.50, "a":"\u0061" }]`, `[{"a":"a","b":1.5}]`, `[{"a":"b","b":1.5}]`, `[{"a":"b","b":1.5}]`},
+		"omitempty":          {`[{"a":1,"b":"","c":[]}]`, `[{"a":1}]`, `[{"a":2}]`, `[{"a":2}]`},
+		"rounded and edited": {`[{"a":0.123456789}]`, `[{"a":0.12345679}]`, `[{"a":2}]`, `[{"a":2}]`},
+		"numbers":            {`[0.123456789,1.0]`, `[0.12345679,1]`, `[3,1]`, `[3,1.0]`},
+		"equal twins":        {`[{"x":1},{"x":1}]`, `[{},{}]`, `[{}]`, `[{"x":1}]`},
+
+		"edited or replaced": {`[{"a":1,"x":1}]`, `[{"a":1}]`, `[{"a":2}]`, fails},
+		"empty unknown":      {`[{"a":1,"x":false}]`, `[{"a":1}]`, `[{"a":2}]`, fails},
+		"nested unknown":     {`[{"a":1,"b":[{"x":1}]}]`, `[{"a":1,"b":[{}]}]`, `[{"a":2,"b":[{}]}]`, fails},
+		"rounded sibling":    {`[{"a":1,"b":0.123456789}]`, `[{"a":1,"b":0.12345679}]`, `[{"a":2,"b":0.12345679}]`, fails},
+		"all incremented":    {`[{"a":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":2},{"a":3}]`, fails},
+		"which twin":         {`[{"x":1},{"x":2}]`, `[{},{}]`, `[{}]`, fails},
+		"which of three":     {`[{"x":1},{"x":2},{"x":1}]`, `[{},{},{}]`, `[{}]`, fails},
+		"duplicate ID":       {`[{"id":1,"x":1}]`, `[{"id":1}]`, `[{"id":1,"a":1},{"id":1,"a":2}]`, fails},
+		"ID not stored":      {`[{"a":1,"x":1}]`, `[{"id":0,"a":1}]`, `[{"id":0,"a":2}]`, fails},
+		"ID not declared":    {`[{"a":1,"id":1}]`, `[{"a":1}]`, `[{"a":2}]`, fails},
+		"dropped by decoder": {`[{"x":1},{"x":2}]`, `[{}]`, `[{"a":1}]`, fails},
 	} {
-		var merged []struct{ X int }
-		require.NoError(t, json.Unmarshal(Sparse.Merge(array(c.before, true), array(c.before, false), array(c.after, false)), &merged))
-		var got []int
-		for _, element := range merged {
-			got = append(got, element.X)
+		merged, err := Sparse.Merge([]byte(c.stored), []byte(c.before), []byte(c.after), declaresAllButX)
+		if c.want == fails {
+			assert.Error(t, err, name)
+		} else if assert.NoError(t, err, name) {
+			assert.Equal(t, c.want, string(merged), name)
 		}
-		assert.Equal(t, c.want, got, name)
+	}
+}
+
+// Elements are edited, inserted, removed and shuffled at random. Their values are never reused.
+func TestUnknownMembersStayWithTheirElementOrTheMergeFails(t *testing.T) {
+	type element struct {
+		ID int `json:"id,omitempty"`
+		A  int `json:"a"`
+		X  int `json:"x,omitempty"`
+	}
+	encode := func(list []element, unknown bool) []byte {
+		list = append([]element{}, list...)
+		for i := range list {
+			if !unknown {
+				list[i].X = 0
+			}
+		}
+		text, _ := json.Marshal(list)
+		return text
+	}
+	r, serial := rand.New(rand.NewPCG(1, 2)), 0
+	next := func() int { serial++; return serial }
+	for range 5000 {
+		var old, now []element
+		risky := false
+		for range r.IntN(5) {
+			e := element{ID: next() * r.IntN(2), A: next(), X: next() * r.IntN(2)}
+			old, risky = append(old, e), risky || e.ID == 0 && e.X != 0
+			switch r.IntN(5) {
+			case 0:
+				continue
+			case 1:
+				e.A = next()
+			case 2:
+				now = append(now, element{ID: next() * r.IntN(2), A: next()})
+			}
+			now = append(now, e)
+		}
+		if r.IntN(2) == 0 {
+			r.Shuffle(len(now), func(i, j int) { now[i], now[j] = now[j], now[i] })
+		}
+		merged, err := Sparse.Merge(encode(old, true), encode(old, false), encode(now, false), declaresAllButX)
+		if err != nil {
+			require.True(t, risky, "%v to %v can lose nothing", old, now)
+		} else {
+			require.JSONEq(t, string(encode(now, true)), string(merged), "from %v", old)
+		}
 	}
 }
 
@@ -92,7 +128,11 @@ func FuzzMerge(f *testing.F) {
 		}
 		before, _ := json.Marshal(was)
 		after, _ := json.Marshal(want)
-		require.NoError(t, json.Unmarshal(Sparse.Merge([]byte(stored), before, after), &got))
+		merged, err := Sparse.Merge([]byte(stored), before, after, func([]byte) bool { return true })
+		if err != nil {
+			t.Skip("a float64 cannot represent every number")
+		}
+		require.NoError(t, json.Unmarshal(merged, &got))
 		require.Equal(t, want, got)
 	})
 }

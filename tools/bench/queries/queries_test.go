@@ -160,7 +160,7 @@ func TestRandomQueriesAgreeWithPostgreSQL(t *testing.T) {
 		_, err := c.Txn().Then(ops...).Commit(ctx)
 		require.NoError(t, err)
 		for i, columns := range indexes {
-			name, spec := fmt.Sprint(i), client.IndexSpec{Prefix: "d/", Strict: i%2 == 0}
+			name, spec := fmt.Sprint(i), client.IndexSpec{Prefix: "d/", Lenient: i%2 == 1}
 			for _, c := range columns {
 				spec.Fields = append(spec.Fields, c.IndexField)
 			}

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"time"
+
+	"trivet/internal/trivetpb"
+)
+
+// The server's limits on a TTL.
+const (
+	minTTL = time.Second
+	maxTTL = 10 * 365 * 24 * time.Hour
+)
+
+// checkUnit refuses a duration that is so short that it must lack its unit. It does not suit the length of a wait,
+// which callers compute from the time that they have left.
+func checkUnit(op, name string, d time.Duration) *Error {
+	if d > 0 && d < time.Millisecond {
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the %s is only %v: a time.Duration counts nanoseconds, so multiply it by a unit such as time.Second", name, d)
+	}
+	return nil
+}
+
+// checkDuration refuses a duration that the server cannot use as a TTL.
+func checkDuration(op, name string, d time.Duration) *Error {
+	if d <= 0 || d > maxTTL {
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "invalid %s %v: must be positive and at most ten years", name, d)
+	}
+	return checkUnit(op, name, d)
+}
+
+func checkTTL(op string, ttl time.Duration) *Error { return checkDuration(op, "TTL", ttl) }
+
+// roundTTL rounds a TTL up to whole milliseconds, and to at least a second. It leaves an invalid one for checkTTL.
+func roundTTL(ttl time.Duration) time.Duration {
+	if ttl < time.Millisecond || ttl > maxTTL {
+		return ttl
+	}
+	return (max(ttl, minTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
+}
+
+func delayMS(d time.Duration) uint64 {
+	if d <= 0 {
+		return 0
+	}
+	return uint64((max(d, minTTL)-1)/time.Millisecond) + 1
+}
