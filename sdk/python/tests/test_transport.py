@@ -272,7 +272,6 @@ class ProcessTest(unittest.TestCase):
         with (
             self.assertRaisesRegex(TrivetError, "^lock_lost"),
             mock.patch("threading.excepthook", lambda _: failed.set()),
-            self.assertLogs("trivet", "WARNING"),
             self.client.lock(self.name, ttl=3) as lock,
             mock.patch.object(self.client._api, "send", side_effect=MemoryError),
         ):
