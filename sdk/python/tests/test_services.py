@@ -581,7 +581,8 @@ import asyncio, os, pytest, trivet, trivet.testing
 from trivet.django.cache import TrivetCache
 from django.conf import settings
 settings.configure(TRIVET={"endpoints": "https://127.0.0.1:1", "ca": "/missing", "timeout": 60})
-imported, imported_async = trivet.Client(), trivet.AsyncClient(os.environ["TRIVET_ENDPOINTS"])
+usual = {"endpoints": os.environ["TRIVET_ENDPOINTS"], "certs": os.environ["TRIVET_CERTS"]}
+imported, imported_async = trivet.Client(), trivet.AsyncClient(**usual)
 other = trivet.testing.start_server()
 key = os.environ["KEY"]
 
@@ -593,7 +594,8 @@ def service():
 def test(service, trivet_server, run):
     assert asyncio.run(imported_async.add(key)).value == 2
     assert trivet.Client().add(key).value == 3
-    assert other.client.add(key).value == run
+    assert trivet.Client(**usual).add(key).value == 4
+    assert other.client.add(key).value == trivet.Client(other.endpoint).get(key).value == run
     assert TrivetCache("https://127.0.0.1:2" if run == 2 else "", {}).add("n", 1)
     assert len(list(trivet_server.client.list(""))) == 2
     assert len(trivet.django._clients._clients) == 1

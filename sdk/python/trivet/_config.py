@@ -14,7 +14,9 @@ DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.
 RELOAD_EVERY = 3.0
 
 test_endpoint: str | None = None
-"""The server of the running test's fixture, which Django's backends use whatever their settings name."""
+"""The server of the running test's fixture, which clients use whatever their settings name."""
+test_servers: set[str] = set()
+"""The endpoints of all running test servers. Their clients are not redirected."""
 
 
 def _read_text(path: FilePath) -> str:
@@ -95,6 +97,12 @@ class Config:
         if not timeout > 0:
             raise ValueError("the timeout must be positive")
         self.timeout = timeout
+
+    def under_test(self) -> "Config":
+        """Returns the settings that replace these during a test with the fixture. They have no other cluster's credentials."""
+        if not test_endpoint or test_servers.issuperset(self.endpoints):
+            return self
+        return Config(test_endpoint, None, None, None, None, None, None, self.timeout, {})
 
     def token(self, reload: bool = False) -> str:
         """Returns the token, or "" if there is none."""

@@ -44,9 +44,6 @@ with (
 """
 
 
-_running: set[str] = set()  # the endpoints of the servers that `start_server` has started
-
-
 class _IsolatedClient(Client):
     _environment = MappingProxyType({})
 
@@ -105,7 +102,7 @@ class Server:
 
     def stop(self) -> None:
         """Closes the client, ends the server and deletes its data."""
-        _running.discard(self.endpoint)
+        _config.test_servers.discard(self.endpoint)
         try:
             self.client.close()
         finally:
@@ -136,7 +133,7 @@ def start_server() -> Server:
         try:
             if (reason := server._await_start()) is None:
                 failure = ""
-                _running.add(server.endpoint)
+                _config.test_servers.add(server.endpoint)
                 return server
             failure = reason
         finally:
@@ -148,10 +145,8 @@ def start_server() -> Server:
 
 
 @contextlib.contextmanager
-def _redirected(client: BaseClient, endpoint: str) -> Iterator[None]:
-    """Points a client at a test server, without the credentials of its own cluster."""
+def _redirected(client: BaseClient, config: _config.Config) -> Iterator[None]:
     usual = client._api
-    config = _config.Config(endpoint, None, None, None, None, None, None, usual.config.timeout, {})
     client._api = Api(config, usual.runtime, usual.decimals, usual.hooks)
     try:
         yield
@@ -174,17 +169,16 @@ if "pytest" in sys.modules:
     def trivet_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         """An empty server for one test.
 
-        Django's backends use it, and so do all existing clients, except those of other test servers. Clients that are
-        created during the test use it by default.
+        Django's backends use it, and so does every client whatever its settings, except those of other test servers.
         """
         with start_server() as server, contextlib.ExitStack() as redirections:
-            for client in [reference() for reference in BaseClient._instances.valuerefs()]:
-                if client is not None and not _running.issuperset(client._api.config.endpoints):
-                    redirections.enter_context(_redirected(client, server.endpoint))
             for name in [name for name in os.environ if name.startswith("TRIVET_")]:
                 monkeypatch.delenv(name)
             monkeypatch.setenv("TRIVET_ENDPOINTS", server.endpoint)
             monkeypatch.setattr(_config, "test_endpoint", server.endpoint)
+            for client in [reference() for reference in BaseClient._instances.valuerefs()]:
+                if client is not None and (config := client._api.config.under_test()) is not client._api.config:
+                    redirections.enter_context(_redirected(client, config))
             yield server
             if django_clients := sys.modules.get("trivet.django._clients"):
                 django_clients.discard(server.endpoint)  # a later server may get the same port
