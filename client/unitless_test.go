@@ -84,6 +84,7 @@ func TestDurationWithoutAUnitIsRefused(t *testing.T) {
 				assert.NoError(t, call(d), name)
 			}
 		}
+		require.NoError(t, errorOfCall(pool.Join(ctx, client.Instance{Address: "10.0.0.2:80", Linger: time.Nanosecond})))
 		_, _, err := c.TokenCreate(ctx, client.NewToken{Name: "shop", TTL: 3600})
 		require.ErrorContains(t, err, "time.Second")
 	})

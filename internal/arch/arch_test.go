@@ -52,7 +52,7 @@ var layers = map[string]layer{
 	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
 	"apis":       {dirs: []string{"httpapi", "internal/etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
 	"binary":     {dirs: []string{"cmd"}, uses: []string{"schema", "jsondoc", "shared", "store", "client", "member", "apis"}},
-	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis", "ports"}},
+	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"schema", "shared", "store", "client", "member", "apis", "ports"}},
 
 	// These see the cluster as a service does. Fault injection also decodes the handshake between members.
 	"examples":  {dirs: []string{"examples"}, uses: []string{"client", "processes"}},
