@@ -18,6 +18,7 @@ const defaultMaxLag = 1000
 // Unless maxLag exceeds 1,000, a ready member has also applied all that was committed at its start, and
 // applies entries about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 //
+// A member that joins as a voter is not ready until it votes, because a rollout would otherwise stop another voter too early.
 // For up to 45 seconds after its start, a voter that follows is also not ready until every other serving voter has
 // connected to it. That keeps a rollout from stopping the leader while a DNS cache holds this member's old address.
 func (n *Node) Ready(maxLag uint64) []string {
@@ -31,7 +32,11 @@ func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
 	if reasons, public = n.readinessWith(maxLag, n.health.Verdict(), n.health.Behind()); len(reasons) > 0 {
 		return reasons, public
 	}
-	// This reason is not part of the health report, because the member can serve, and its peers' waits depend on that report.
+	// These reasons are not part of the health report, because the member can serve, and its peers' waits depend on that report.
+	if n.storage.becomesVoter.Load() {
+		const cause = "waiting to become a voter"
+		return []string{cause}, []string{cause}
+	}
 	if ids := n.awaitedVoters(); len(ids) > 0 {
 		const cause = "waiting for other voters to connect after a start"
 		return []string{cause + ": " + strings.Join(ids, ", ")}, []string{cause}

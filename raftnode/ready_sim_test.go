@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/statecheck"
 )
 
@@ -82,5 +83,26 @@ func TestSimIsolatedMemberKnowsItsPeersAddresses(t *testing.T) {
 		for _, m := range status.Members {
 			require.Equal(t, "http://"+m.ID, m.API)
 		}
+	})
+}
+
+func TestSimAMemberThatJoinsAsAVoterIsNotReadyUntilItVotes(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader := s.node("n1")
+		s.makeLead(leader)
+		s.addLatency(20*time.Millisecond, "n2")
+		s.wipe("n3")
+		ctx, cancel := within(time.Minute)
+		defer cancel()
+		_, err := leader.RemoveMember(ctx, "n3")
+		require.NoError(s.t, err)
+		n3 := s.join("n3", leader, false)
+		for len(n3.Ready(0)) > 0 {
+			require.NoError(s.t, ctx.Err())
+			time.Sleep(time.Millisecond) // virtual
+		}
+		conf, _, _ := leader.confs.Now()
+		server, _ := raftconf.ServerOf(conf, "n3")
+		require.Equal(s.t, raft.Voter, server.Suffrage)
 	})
 }
