@@ -12,8 +12,8 @@ const (
 	unsafeToGiveUp = "Giving up is NOT safe"
 )
 
-// survivorAnnotation names a member whose volume a recovery may have moved to a new cluster. It stays until a
-// recovery finishes, even if the operator removes operationAnnotation in order to choose another survivor.
+// survivorAnnotation names a member whose volume a recovery may have moved to a new cluster. It stays if the operator
+// removes operationAnnotation in order to choose another survivor.
 const survivorAnnotation = "trivet/survivor"
 
 // givingUpUnfinished returns the advice for the operation that was unfinished at the command's start, or "".

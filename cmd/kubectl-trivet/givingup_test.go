@@ -64,3 +64,14 @@ func TestSecondRecoveryRemembersTheVolumeThatTheFirstChanged(t *testing.T) {
 		require.NotContains(t, out, "Giving up")
 	})
 }
+
+func TestRefusedRecoveryStartsTheMembersAgainAfterAnEarlierOneWasGivenUp(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.survivor = "trivet-2"
+		f.lose(0, 1)
+		_, err := f.plugin("recover trivet-0 --yes")
+		require.ErrorContains(t, err, "no usable data")
+		require.Equal(t, 3, f.replicas)
+		require.Empty(t, f.survivor)
+	})
+}

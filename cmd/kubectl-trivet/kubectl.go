@@ -100,6 +100,15 @@ func (c *cluster) delete(ctx context.Context, objects ...string) error {
 	return err
 }
 
+// deleteUnchangedPod starts the deletion of a pod, and fails if the pod has changed since it was read.
+func (c *cluster) deleteUnchangedPod(ctx context.Context, read metadata) error {
+	options, err := json.Marshal(fields{"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": fields{"resourceVersion": read.ResourceVersion}})
+	if err == nil {
+		_, err = c.kubectl(ctx, options, "delete", "--raw=/api/v1/namespaces/"+c.namespace+"/pods/"+read.Name, "--filename=-", "--interactive=false")
+	}
+	return err
+}
+
 // deadNodeAdvice explains why a pod or its volume may never finish terminating.
 const deadNodeAdvice = "if its node is dead, power the node off, and delete it or taint it node.kubernetes.io/out-of-service"
 

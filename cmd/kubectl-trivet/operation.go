@@ -62,8 +62,11 @@ func (c *cluster) record(ctx context.Context, op *operation, spec fields) error 
 	if op != nil {
 		text, _ := json.Marshal(op) // its fields always encode
 		annotations[operationAnnotation] = string(text)
-		if op.Survivor != "" {
-			annotations[survivorAnnotation] = op.Survivor
+		if op.Command == recoverCommand {
+			annotations[survivorAnnotation] = nil
+			if id := c.detached(*op); id != "" {
+				annotations[survivorAnnotation] = id
+			}
 		}
 	}
 	return c.patch(ctx, fields{"metadata": fields{"annotations": annotations}, "spec": spec})

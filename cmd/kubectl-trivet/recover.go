@@ -45,6 +45,10 @@ func (c *cluster) recover(ctx context.Context, named string, force bool) error {
 	// A recovery takes precedence over a rotation. It starts over if the members were started meanwhile, because
 	// their volumes may have changed.
 	if op.Command != recoverCommand || !op.Recovered && c.set.Spec.Replicas > 0 {
+		if op.Command != recoverCommand && c.set.Spec.Replicas >= minMembers {
+			// The operator has given up any earlier recovery, and runs all members, so a refusal can start them again.
+			delete(c.set.Metadata.Annotations, survivorAnnotation)
+		}
 		if op, err = c.planRecovery(ctx, op); err != nil {
 			return err
 		}
@@ -245,7 +249,7 @@ func (c *cluster) startRecoveryTask(ctx context.Context, id, confirmation string
 	spec := c.set.Spec.Template.Spec
 	task := spec.Containers[0]
 	task.Args = []string{"recover", "--data=" + c.set.env("TRIVET_DATA"), "--peers=/recover/peers", confirmation}
-	task.Env, task.EnvFrom = []variable{{Name: "TRIVET_JSON", Value: "true"}}, nil // releases up to 0.8 would reject the flag
+	task.Env, task.EnvFrom = []variable{{Name: "TRIVET_JSON", Value: "true"}}, nil
 	task.VolumeMounts = []fields{{"name": "data", "mountPath": "/var/lib/trivet"}, {"name": "peers", "mountPath": "/recover"}}
 	spec.InitContainers, spec.Containers = nil, []container{task}
 	spec.Volumes = []fields{

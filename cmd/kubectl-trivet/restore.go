@@ -120,6 +120,9 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	fmt.Fprintln(c.out, r.output)
 	if r.succeeded && f.prefix == "" {
 		if err := c.resumeBackup(ctx); err != nil {
+			c.state = "The restore has succeeded, but the backup may not have restarted."
+			c.givingUp = fmt.Sprintf("%s. To give up, run:\n  %s &&\n  %s", safeToGiveUp, c.restoreCleanup(),
+				c.manualCommand("rollout restart deployment/%s", c.backupName()))
 			return err
 		}
 	}
@@ -146,13 +149,13 @@ func (c *cluster) restoreCleanup() string {
 // cluster's state at any later time. It works even if ctx is canceled, and puts its result into the state.
 func (c *cluster) withdrawRestore(ctx context.Context) {
 	ctx, name := context.WithoutCancel(ctx), c.restoreName()
-	p, err := get[pod](ctx, c, "pod", name)
+	p, err := c.deleteIfWaiting(ctx, name)
 	if p != nil && !p.waiting() {
 		c.givingUp = unsafeToGiveUp + ": pod " + name + " has started, so the data may change even if you delete it."
 		return
 	}
 	if err == nil {
-		err = c.delete(ctx, "pod/"+name, "secret/"+name)
+		err = c.delete(ctx, "secret/"+name)
 	}
 	switch {
 	case err != nil:

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -56,14 +57,14 @@ func TestRestoreThatHasNotStartedEndsWithItsCommand(t *testing.T) {
 					case args[4] == "deployment":
 						err = json.NewEncoder(stdout).Encode(f.objects("statefulset")["trivet"])
 					case args[3] == "create" && strings.Contains(string(stdin), `"kind":"Pod"`):
-						p = &pod{}
+						p = &pod{Metadata: metadata{Name: "trivet-restore"}}
 						if p.Status.Phase = "Pending"; started {
 							p.Status.Phase = "Running"
 						}
 					case args[4] == "pod" && args[5] == "trivet-restore":
 						err = json.NewEncoder(stdout).Encode(p)
 					default:
-						if slices.Contains(args, "pod/trivet-restore") {
+						if strings.HasSuffix(args[4], "/pods/trivet-restore") {
 							require.False(t, started && p != nil, "a running restore is deleted")
 							p = nil
 						}
@@ -93,4 +94,57 @@ func TestRestoreThatHasNotStartedEndsWithItsCommand(t *testing.T) {
 			}
 		}
 	})
+}
+
+// restoring returns a kubectl that has a backup, and passes the calls for the restore's pod to serve.
+func restoring(f *fake, serve func(args []string, stdin []byte, stdout io.Writer) error) runner {
+	return func(ctx context.Context, args []string, stdin []byte, stdout, stderr io.Writer) error {
+		switch line := strings.Join(args[3:], " "); {
+		case args[4] == "deployment":
+			return json.NewEncoder(stdout).Encode(f.objects("statefulset")["trivet"])
+		case strings.Contains(string(stdin), `"kind":"Pod"`), strings.Contains(line, "pod") && strings.Contains(line, "trivet-restore"):
+			return serve(args[3:], stdin, stdout)
+		}
+		return f.run(ctx, args, stdin, stdout, stderr)
+	}
+}
+
+func TestRestoreThatStartsJustBeforeItsWithdrawalIsLeftRunning(t *testing.T) {
+	dir := t.TempDir()
+	_, err := newFake(t, dir, 0).plugin("certs")
+	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, dir, 3)
+		var p *pod
+		err := f.pluginWith(restoring(f, func(args []string, stdin []byte, stdout io.Writer) error {
+			switch args[0] {
+			case "create":
+				p = &pod{Metadata: metadata{Name: "trivet-restore", ResourceVersion: "1"}}
+				p.Status.Phase, p.Status.Conditions = "Pending", []condition{{Type: "PodScheduled", Status: "False"}}
+			case "delete":
+				p.Metadata.ResourceVersion, p.Status.Phase, p.Status.Conditions = "2", "Running", nil
+				require.Contains(t, string(stdin), `"resourceVersion":"1"`, "a running restore is deleted")
+				return errors.New("conflict")
+			}
+			return json.NewEncoder(stdout).Encode(p)
+		}), nil, "restore --yes --timeout=3s")
+		require.ErrorContains(t, err, unsafeToGiveUp+": pod trivet-restore has started")
+	})
+}
+
+func TestRestoreSaysHowToGiveUpIfTheBackupCannotBeRestarted(t *testing.T) {
+	f := newFake(t, t.TempDir(), 0)
+	_, err := f.plugin("certs")
+	require.NoError(t, err)
+	f = newFake(t, f.dir, 3)
+	var p *pod
+	err = f.pluginWith(restoring(f, func(args []string, _ []byte, stdout io.Writer) error {
+		if args[0] == "create" {
+			p = &pod{}
+			p.Status.Phase, f.failAt = "Succeeded", f.calls+1
+		}
+		return json.NewEncoder(stdout).Encode(p)
+	}), nil, "restore --yes")
+	require.ErrorContains(t, err, "The restore has succeeded")
+	require.Regexp(t, "(?s)"+safeToGiveUp+".*secret/trivet-restore.*rollout restart deployment/trivet-backup", err.Error())
 }

@@ -26,6 +26,19 @@ func (c *cluster) startTask(ctx context.Context, meta metadata, spec podSpec) er
 	return c.submit(ctx, "create", fields{"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec})
 }
 
+// deleteIfWaiting deletes a task unless it has started, and returns its last state, or nil if it does not exist.
+func (c *cluster) deleteIfWaiting(ctx context.Context, name string) (p *pod, err error) {
+	for range 5 { // the deletion fails if the pod has changed since it was read
+		if p, err = get[pod](ctx, c, "pod", name); p == nil || !p.waiting() {
+			return p, err
+		}
+		if err = c.deleteUnchangedPod(ctx, p.Metadata); err == nil {
+			break
+		}
+	}
+	return p, err
+}
+
 // taskResult is the outcome of a finished task.
 type taskResult struct {
 	output    string
