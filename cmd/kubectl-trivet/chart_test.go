@@ -52,3 +52,10 @@ func TestChartRejectsNamesOfAnotherReleasesObjects(t *testing.T) {
 		require.Contains(t, out, "would collide", release)
 	}
 }
+
+func TestChartLabelsMetricsByNamespace(t *testing.T) {
+	out, err := renderChart(t, "trivet", "backup.to=s3://bucket,podMonitor.enabled=true")
+	require.NoError(t, err, out)
+	require.Regexp(t, `targetLabel: job, replacement: trivet\.\w+\.members}`, out)
+	require.Regexp(t, `targetLabel: instance, replacement: trivet-backup\.\w+}`, out)
+}

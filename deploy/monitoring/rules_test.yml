@@ -65,6 +65,19 @@ tests:
           - {labels: '{alertname="TrivetBackupAbsent",job="trivet-shop-backup"}', value: 1}
           - {labels: '{alertname="TrivetMemberDown",job="trivetlost"}', value: 1}
           - {labels: '{alertname="TrivetNobodyAnswers",job="trivetlost"}', value: 1}
+  - name: releases in several namespaces, one of which is healthy
+    interval: 1m
+    input_series:
+      - {series: 'up{job="trivet.staging.members",instance="trivet-0"}', values: 1x20}
+      - {series: 'up{job="trivet.new.members",instance="trivet-0"}', values: 0x20}
+      - {series: 'up{job="trivet.podless.members",instance="trivet-0"}', values: 1x4 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TrivetMemberDown",job="trivet.new.members"}', value: 1}
+          - {labels: '{alertname="TrivetNobodyAnswers",job="trivet.new.members"}', value: 1}
+          - {labels: '{alertname="TrivetNobodyAnswers",job="trivet.podless.members"}', value: 1}
   - name: a release that Prometheus has never scraped
     interval: 1m
     input_series:

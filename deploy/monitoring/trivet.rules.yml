@@ -4,15 +4,20 @@ groups:
   - name: trivet
     rules:
       # A job such as trivet-shop counts once it has reported a member's metrics. A job such as trivet-haproxy never does.
+      # The Helm chart's jobs end in ".members", and count at once.
       - record: instance:trivet:up
-        expr: up{job="trivet"} or (up{job=~"trivet.+"} and on (job) max_over_time(trivet_raft_voters[1d]))
+        expr: up{job=~"trivet|trivet.*[.]members"} or (up{job=~"trivet.+"} and on (job) max_over_time(trivet_raft_voters[1d]))
       - alert: TrivetNoLeader
         expr: max by (job) (trivet_raft_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "The cluster has no leader: writes and linearizable reads fail."}
+      # A cluster on Kubernetes that has no pods has no targets either. After you uninstall one, silence its job for a day.
       - alert: TrivetNobodyAnswers
-        expr: max by (job) (instance:trivet:up) == 0 or (absent(up{job="trivet"}) unless on () instance:trivet:up)
+        expr: >-
+          max by (job) (instance:trivet:up) == 0
+          or (0 * max by (job) (max_over_time(instance:trivet:up{job=~".*[.]members"}[1d])) unless max by (job) (instance:trivet:up))
+          or (absent(up{job="trivet"}) unless on () (instance:trivet:up or max_over_time(instance:trivet:up{job=~".*[.]members"}[1d])))
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Prometheus cannot scrape any member."}

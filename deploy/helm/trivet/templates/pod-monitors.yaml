@@ -6,12 +6,14 @@ metadata:
   name: {{ $name }}
   labels: {{ toJson .Values.podMonitor.labels }}
 spec:
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   podMetricsEndpoints:
     - port: api
-      relabelings: # a pod's address changes at every restart
+      relabelings:
+        # The alerts tell clusters apart by their job, and another namespace may have a release of the same name.
+        - {action: replace, targetLabel: job, replacement: {{ $name }}.{{ .Release.Namespace }}.members}
+        # A pod's address changes at every restart.
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
       {{- if .Values.secured }}
       scheme: https
@@ -35,5 +37,7 @@ spec:
     matchLabels: {app.kubernetes.io/name: {{ $name }}-backup}
   podMetricsEndpoints:
     - port: metrics
+      relabelings: # the alerts identify a directory by its instance, which must therefore outlast the pod
+        - {action: replace, targetLabel: instance, replacement: {{ $name }}-backup.{{ .Release.Namespace }}}
 {{- end }}
 {{- end }}
