@@ -25,6 +25,7 @@ var (
 
 var steps = map[string]func(*site){
 	"rollout":      rollOutAndEvict,
+	"policy":       checkRolloutPolicy,
 	"upgrade":      upgradeManifests,
 	"scale":        scaleRelease,
 	"replace":      replaceMember,
