@@ -171,7 +171,7 @@ func (p *tab) awaitData() {
 func TestIndexThatSkipsEveryDocumentIsPointedOut(t *testing.T) {
 	c := shared(t)
 	c.do("PUT", "/v1/kv/seats/1", `{"row":7}`)
-	c.do("PUT", "/v1/indexes/row", `{"prefix":"seats/","fields":[{"field":"/row","type":"text"}]}`)
+	c.do("PUT", "/v1/indexes/row", `{"prefix":"seats/","strict":false,"fields":[{"field":"/row","type":"text"}]}`)
 	p := open(t, c.url(1)+"/ui/indexes?index=row")
 	p.until(`document.querySelector('.said')?.textContent.includes('row has no entries')`)
 	p.until(`document.querySelector('[name=report]').click() ?? true`)

@@ -31,21 +31,25 @@ text-fold (ignores the case of A to Z), decimal, boolean or time (RFC 3339).
 A document whose field is missing or null has no entry, unless the field has a
 --default. With --each, every distinct element of an array has an entry.
 
-A document that is invalid, or has a field of the wrong type or size, is skipped:
-no query finds it. With --strict or --unique, such a write is rejected instead.
+The index rejects a document that is invalid, or has a field of the wrong type or
+size. With --lenient, it skips that document instead, and no query finds it.
 
 The exit status is 1 if the name has another definition or the build fails, for
 example on duplicates in a unique index. trivet index report lists them all.`,
 		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
   trivet index create price --prefix items/ --field /kind --field /price:decimal
-  trivet index create tag --prefix items/ --field /tags --each /tags --strict`,
+  trivet index create tag --prefix items/ --field /tags --each /tags`,
 		Args: cli.TakesNames(1, 1),
 	}
 	cmd.Flags().StringVar(&spec.Prefix, "prefix", "", "key prefix of the documents")
 	fields := cmd.Flags().StringArray("field", nil, "indexed field, given as FIELD[:TYPE] (up to four, in sort order)")
 	cmd.Flags().BoolVar(&spec.Unique, "unique", false, "reject documents that have the same values as another")
-	cmd.Flags().BoolVar(&spec.Strict, "strict", false, "reject documents that the index would skip")
+	cmd.Flags().BoolVar(&spec.Strict, "strict", false, "fail if the index exists and is lenient")
+	cmd.Flags().BoolVar(&spec.Lenient, "lenient", false, "skip the documents that cannot be indexed, instead of rejecting them")
+	cmd.MarkFlagsMutuallyExclusive("lenient", "strict")
+	cmd.MarkFlagsMutuallyExclusive("lenient", "unique")
 	cli.NotFromEnv(cmd, "strict")
+	cli.NotFromEnv(cmd, "lenient")
 	defaults := cmd.Flags().StringArray("default", nil, "value to index for a missing or null field, given as FIELD=VALUE")
 	arrays := cmd.Flags().StringArray("each", nil, "indexed field that is an array of up to 64 values")
 	cli.NotFromEnv(cmd, "default")

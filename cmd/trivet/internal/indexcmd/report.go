@@ -89,7 +89,7 @@ const reportWait = 2 * time.Second
 func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) string {
 	hint := "see trivet index report " + connect.Printable(i.Name)
 	switch {
-	case i.Total == 0: // the prefix is empty, or the member is too old to have reports
+	case i.Total == 0:
 		return ""
 	case i.State == client.IndexFailed || i.Skipped > 0:
 		ctx, cancel := context.WithTimeout(ctx, reportWait)
