@@ -10,7 +10,6 @@ import (
 const (
 	kvPath       = "/v1/kv"
 	kvPrefix     = "/v1/kv/"
-	txnPath      = "/v1/txn"
 	watchPath    = "/v1/watch"
 	leasesPath   = "/v1/leases"
 	locksPrefix  = "/v1/locks/"

@@ -28,7 +28,7 @@ type JobInfo struct {
 	ID    string
 	State JobState
 	Value []byte
-	// Attempts counts the deliveries so far, except those that were released with Nack.Refund.
+	// Attempts counts the deliveries so far, except those that were released with WithRefund.
 	Attempts      int
 	Group, Unique string
 	// Error says why the last attempt failed, if that was recorded.

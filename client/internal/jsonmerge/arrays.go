@@ -30,9 +30,10 @@ func (m *merger) arrays(stored, before, after []child) []byte {
 	}
 
 	// An element that vanished may have been edited. It may also be an equal element that vanished instead.
-	vanished := map[string][]int{}
+	vanished, seen := map[string][]int{}, map[string]bool{} // one position for each stored form
 	for i := range before {
-		if !kept[i] && !identified[i] {
+		if !kept[i] && !identified[i] && !seen[string(stored[i].value)] {
+			seen[string(stored[i].value)] = true
 			vanished[string(before[i].value)] = append(vanished[string(before[i].value)], i)
 		}
 	}
