@@ -153,10 +153,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	defer s.activities.Release(c.name(), 1)
 	// An event is a change from the preceding samples, so fetch those too.
 	from := since - min(since, uint64(eventContext.Milliseconds()))
-	members := map[string][]*trivetpb.ActivitySample{}
-	if node, ok := s.node.(activityNode); ok {
-		members = node.Activity(c.begin(), from)
-	}
+	members := s.node.Activity(c.begin(), from)
 	members[s.node.ID()] = s.activity.after(from)
 	// Omit the newest samples. Other members may not have taken theirs yet, and the client will not ask for
 	// that time again.

@@ -12,7 +12,7 @@ import (
 
 // A restore jumps to the wall clock, so it would issue revisions ahead of the clock a second time.
 func TestAdvanceRejectsARevisionAheadOfTheWallClock(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	advance := func(to time.Time) response {
 		return d.do("POST", "/v1/advance", fmt.Sprintf(`{"at_least":%d}`, to.UnixMicro()))
 	}

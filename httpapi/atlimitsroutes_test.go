@@ -39,7 +39,7 @@ type limitsMember struct {
 }
 
 func newLimitsMember(t *testing.T) *limitsMember {
-	m := &limitsMember{t: t, node: newSoloNode().withPools(t)}
+	m := &limitsMember{t: t, node: newSoloNode()}
 	var err error
 	m.srv, err = New(m.node, Config{MaxHeldBytes: 16 << 20, Authority: newAuthority(t)})
 	require.NoError(t, err)

@@ -25,8 +25,6 @@ var dataPaths = []string{"/v1/kv", "/v1/batch", "/v1/txn", "/v1/queues/", "/v1/i
 // adminNode returns a node at the newest level, and the header of its admin token.
 func adminNode(t *testing.T) (*soloNode, string) {
 	node := newSoloNode()
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
 	return node, node.withToken(t, 1, &trivetpb.APIToken{Name: "root", Admin: true})
 }
 

@@ -93,9 +93,6 @@ func (c *call) findCaller(needs need) *trivetpb.Problem {
 	if needs == needsNothing {
 		return nil
 	}
-	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelTokens, "API tokens"); p != nil {
-		return p // below this level, clients should use the unsecured members
-	}
 	return gate.Unauthenticated("a token is missing: send Authorization: Bearer tv1.…, or pass --token-file to the trivet command; an admin can create one with trivet token create")
 }
 

@@ -19,15 +19,11 @@ import (
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/store"
 )
 
 // withToken adds an API token to the node's state, and returns it as a header.
 func (n *soloNode) withToken(t testing.TB, b byte, token *trivetpb.APIToken) string {
 	t.Helper()
-	if n.data.Level() < store.LevelTokens {
-		n.withPools(t)
-	}
 	text, hash := access.Secret([32]byte{b})
 	token.Hash = hash[:]
 	results, err := n.apply([]*trivetpb.Command{{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{Token: token}}}}, nil)
@@ -134,7 +130,7 @@ var everyCall = []struct {
 // Each call is rejected without a token, with the wrong permission or with permission for another name, and
 // succeeds with exactly the right one.
 func TestEveryRouteRequiresItsPermission(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.put(t, "k", "v", "doc", "{}")
 	d := openDoor(t, node, Config{RequireToken: true, Authority: newAuthority(t)})
 	admin := node.withToken(t, 0, &trivetpb.APIToken{Name: "admin", Admin: true})
@@ -195,7 +191,7 @@ func TestEveryRouteRequiresItsPermission(t *testing.T) {
 }
 
 func TestATokenCannotUseLeasesSessionsOrLocksBeyondItsPermissions(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{RequireToken: true})
 	all := []*trivetpb.AccessRule{rule(access.Keys, "", access.Write), rule(access.Locks, "a", access.Write)}
 	mine := node.withToken(t, 1, &trivetpb.APIToken{Name: "mine", Rules: all})
@@ -225,7 +221,7 @@ func TestATokenCannotUseLeasesSessionsOrLocksBeyondItsPermissions(t *testing.T) 
 
 // Each operation of a batch succeeds or fails independently.
 func TestBatchAuthorizesEachOperation(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.put(t, "a", "1", "b", "2")
 	d := openDoor(t, node, Config{RequireToken: true})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
@@ -248,7 +244,7 @@ func TestBatchAuthorizesEachOperation(t *testing.T) {
 }
 
 func TestADeniedLockRequestIsNotApplied(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{RequireToken: true})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
 	for _, body := range []string{`{}`, `{"wait":"1s"}`} {
@@ -260,7 +256,7 @@ func TestADeniedLockRequestIsNotApplied(t *testing.T) {
 
 // A batch's writes and reads use the caller concurrently. The race detector catches it if either modifies it.
 func TestBatchAuthorizesWritesAndReadsWithoutADataRace(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{RequireToken: true})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
 	for range 20 {
@@ -271,7 +267,7 @@ func TestBatchAuthorizesWritesAndReadsWithoutADataRace(t *testing.T) {
 }
 
 func TestInvalidTokensAreRejected(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Read)}})
 	text := strings.TrimPrefix(good, "Authorization: Bearer ")
 	other, _ := access.Secret([32]byte{99})
@@ -309,7 +305,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 
 // A new or lagging member has no tokens yet. It must catch up, rather than treat the caller as unrestricted.
 func TestAMemberWithoutTokensCatchesUpBeforeAuthorizing(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	var good string
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
 		if good == "" { // the member catches up with the token that it has missed
@@ -326,7 +322,7 @@ func TestAMemberWithoutTokensCatchesUpBeforeAuthorizing(t *testing.T) {
 
 // While a cluster is being secured, clients send tokens before it has any.
 func TestAnUnsecuredClusterWithoutTokensIgnoresBearerTokens(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	text, _ := access.Secret([32]byte{1})
 	for range gate.UnknownTokensAtOnce + 1 {
 		require.Less(t, d.do("PUT", "/v1/kv/a", "v", "Authorization: Bearer "+text).status, 300)
@@ -335,7 +331,7 @@ func TestAnUnsecuredClusterWithoutTokensIgnoresBearerTokens(t *testing.T) {
 
 // Calls outside the state machine are authorized after a read barrier.
 func TestALaggingMemberRejectsARevokedAdminToken(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	behind := true
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -370,29 +366,9 @@ func TestAFloodOfUnknownTokensIsThrottledAndStillGets401(t *testing.T) {
 	})
 }
 
-// While older members prevent tokens, a secured member reports a retryable error rather than a bad token, so
-// that clients move to an unsecured member.
-func TestSecuredMemberReturns503UntilTheClusterSupportsTokens(t *testing.T) {
-	node := newSoloNode()
-	node.advance(t, gate.NewClusterWait)
-	text, _ := access.Secret([32]byte{1})
-	closed := openDoor(t, node, Config{RequireToken: true})
-	for _, r := range []response{
-		closed.do("GET", "/v1/status", "", "Authorization: Bearer "+text),
-		closed.do("GET", "/v1/kv/k", ""),
-	} {
-		require.Equal(t, 503, r.status, r.body)
-		require.Equal(t, "upgrading", r.problem(t).Code)
-	}
-	require.Equal(t, 200, openDoor(t, node, Config{}).do("GET", "/v1/status", "", "Authorization: Bearer "+text).status)
-	r := closed.do("GET", "/readyz", "")
-	require.Equal(t, 503, r.status)
-	require.Contains(t, r.body, securedTooEarly)
-}
-
 // A secured member waits for the cluster's first token, regardless of the cluster's age.
 func TestSecuredMemberWaitsForTheFirstToken(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.advance(t, gate.NewClusterWait)
 	asked := make(chan struct{})
 	var once sync.Once
@@ -411,7 +387,7 @@ func TestSecuredMemberWaitsForTheFirstToken(t *testing.T) {
 
 // A watch whose permission is revoked ends with an error frame, and reveals no later write.
 func TestWatchEndsWhenItsPermissionIsRevoked(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	for name, also := range map[string]func(){
 		"at the next change":   func() { node.put(t, "a/secret", "2") },
 		"at the next progress": func() {},
@@ -455,7 +431,7 @@ func tokenIDOf(t testing.TB, header string) uint64 {
 }
 
 func TestTokensCanBeCreatedListedAndRevokedOverHTTP(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	r := d.do("POST", "/v1/tokens", `{"name":"deploy","ttl":"30d","rules":[{"keys":"app/","right":"write"},{"keys64":"/w==","right":"none"},{"locks":"app/","right":"write"},{"pools":"b","right":"read"}]}`)
 	require.Equal(t, 201, r.status, r.body)
@@ -511,7 +487,7 @@ func TestTokensCanBeCreatedListedAndRevokedOverHTTP(t *testing.T) {
 
 // Health checks respond in any cluster state, and reveal no details to unauthenticated callers.
 func TestReadyzHidesItsReasonsFromUnauthenticatedCallers(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc"})
 	node.reasons = []string{"member n2 at 10.0.0.2 is away"}
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -530,7 +506,7 @@ func TestReadyzHidesItsReasonsFromUnauthenticatedCallers(t *testing.T) {
 
 // Each administrative call is logged with its caller and without secrets.
 func TestAuditLogRecordsAdminCallsWithoutSecrets(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	plain := node.withToken(t, 2, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Write)}})
 	log := &lockedBuffer{}
@@ -565,18 +541,6 @@ func TestAuditLogRecordsAdminCallsWithoutSecrets(t *testing.T) {
 		d.do("GET", "/v1/snapshot", "")
 	}
 	require.Less(t, strings.Count(log.String(), "unauthenticated"), 2*gate.AuditBurst, "strangers can fill the disk")
-}
-
-// In a cluster with members of an earlier version there are no tokens yet.
-func TestTokenCreationIsRejectedUntilAllMembersAreUpgraded(t *testing.T) {
-	node := newSoloNode()
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelTokens - 1})
-	require.NoError(t, err)
-	node.advance(t, time.Hour)
-	d := openDoor(t, node, Config{})
-	r := d.do("POST", "/v1/tokens", `{"name":"a"}`)
-	require.Equal(t, 503, r.status, r.body)
-	require.Contains(t, r.body, "the cluster supports API tokens only after all members are upgraded")
 }
 
 // A proxy sends the requests of many callers over one connection of HTTP/2. Each has the rights of its own token.

@@ -26,7 +26,7 @@ type hiddenState struct {
 }
 
 func newHiddenState(t *testing.T, r *rand.Rand) hiddenState {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	h := hiddenState{door: openDoor(t, node, Config{RequireToken: true})}
 	admin := node.withToken(t, 0, &trivetpb.APIToken{Name: "admin", Admin: true})
 	h.token = node.withToken(t, 1, &trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{
@@ -171,7 +171,7 @@ func (n *soloNode) reads() int {
 }
 
 func TestTokenRevokedInFlightGetsNoCachedResult(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.put(t, "secret", "hidden value")
 	admin := node.withToken(t, 0, &trivetpb.APIToken{Name: "admin", Admin: true})
 	app := node.withToken(t, 1, &trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{rule(access.Keys, "own", access.Write)}})

@@ -165,7 +165,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
 	if c.id.Key != "" {
-		print = request.KeyedWrite{Ops: req.Ops}.Fingerprint(c.srv.node.Store().Level())
+		print = request.KeyedWrite{Ops: req.Ops}.Fingerprint()
 	}
 	for i, op := range b.ops {
 		if p := store.Check(op.Op, c.srv.limits); p != nil {

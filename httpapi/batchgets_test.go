@@ -47,7 +47,7 @@ func TestGetResultsAreTheSameInGetOnlyAndMixedBatches(t *testing.T) {
 }
 
 func TestGetsInProtobufAreAuthorized(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.put(t, "a", "1", "b", "2", "aa", "3")
 	d := openDoor(t, node, Config{RequireToken: true})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Read)}})

@@ -3,17 +3,15 @@ package httpapi
 import (
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
 	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 func TestCompactDiscardsOlderHistoryAndRejectsInvalidRevisions(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "a", "2", "a", "3") // revisions 2 to 4
 	compact := func(revision string, headers ...string) response {
 		return d.do("POST", "/v1/compact", `{"revision":`+revision+`}`, headers...)
@@ -48,7 +46,7 @@ func TestCompactDiscardsOlderHistoryAndRejectsInvalidRevisions(t *testing.T) {
 
 // Only an admin may compact, and each attempt is logged.
 func TestCompactionRequiresAnAdminTokenAndIsAudited(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	plain := node.withToken(t, 2, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Write)}})
 	node.put(t, "a", "1")
@@ -58,16 +56,4 @@ func TestCompactionRequiresAnAdminTokenAndIsAudited(t *testing.T) {
 	require.Regexp(t, `path=/v1/compact .*name=svc .*problem=permission_denied`, log.String())
 	require.Equal(t, 200, d.do("POST", "/v1/compact", `{"revision":2}`, admin).status)
 	require.Regexp(t, `path=/v1/compact .*name=admin status=200`, log.String())
-}
-
-func TestCompactionIsRejectedUntilAllMembersAreUpgraded(t *testing.T) {
-	node := newSoloNode()
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelEtcd - 1})
-	require.NoError(t, err)
-	node.put(t, "a", "1")
-	node.advance(t, time.Hour)
-	d := openDoor(t, node, Config{})
-	p := d.do("POST", "/v1/compact", `{"revision":2}`).requireProblem(t, trivetpb.Code_UPGRADING)
-	require.Contains(t, p.Detail, "the cluster supports compaction on demand only after all members are upgraded")
-	require.Equal(t, "not_applied", p.Outcome)
 }

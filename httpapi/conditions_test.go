@@ -58,7 +58,7 @@ func eachWrite(t *testing.T, visit func(method, target string, op *specObject)) 
 }
 
 func TestAConditionThatIsNullOrEmptyIsRefused(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	before, found, unclassified := d.node.Store().Stats().Index, map[string]bool{}, map[string]bool{}
 	others := slices.Concat(slices.Collect(maps.Values(otherFields))...)
 	eachWrite(t, func(method, target string, op *specObject) {
@@ -94,7 +94,7 @@ func TestAConditionThatIsNullOrEmptyIsRefused(t *testing.T) {
 }
 
 func TestAnEmptyParameterOrHeaderOfAWriteIsRefused(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "1", "1")
 	total := 0
 	eachWrite(t, func(method, target string, op *specObject) {
@@ -131,7 +131,7 @@ func TestAnEmptyParameterOrHeaderOfAWriteIsRefused(t *testing.T) {
 }
 
 func TestADeleteWithAMissingBoundChangesNothing(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	fill := func() { d.node.put(t, "a", "1", "logs/1", "1", "logs/2", "1", "z", "1") }
 	remaining := func() uint64 { return uint64(d.node.Store().Stats().Keys) }
 	// send deletes in each form. A bound is a name and a JSON value.
@@ -186,7 +186,7 @@ func TestADeleteWithAMissingBoundChangesNothing(t *testing.T) {
 }
 
 func TestARuleWithAnEmptyPrefixNeedsAll(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{RequireToken: true})
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	for _, kind := range []string{"keys", "keys64", "locks", "locks64", "pools", "indexes", "enqueue"} {

@@ -53,11 +53,7 @@ func (s *Server) judgeConnLimit() {
 // connections. A replica always stays ready: replicas may have a load balancer of their own, and nothing would
 // keep all of them from dropping out of it.
 func (s *Server) quorumAcceptsConns() bool {
-	node, ok := s.node.(activityNode)
-	if !ok {
-		return false
-	}
-	recent := node.Activity(s.life, uint64(time.Now().Add(-(minAcceptingSamples+1)*activityStep).UnixMilli()))
+	recent := s.node.Activity(s.life, uint64(time.Now().Add(-(minAcceptingSamples+1)*activityStep).UnixMilli()))
 	cluster, err := s.node.Cluster(s.life)
 	if err != nil {
 		return false

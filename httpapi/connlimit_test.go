@@ -24,13 +24,12 @@ const testConnLimit = 32
 // limitedMember is a server in virtual time that sees the status and activity of its peers.
 type limitedMember struct {
 	*soloNode
-	id       string
-	all      []*limitedMember
-	srv      *Server
-	listener *pipeListener
-	conns    []net.Conn
-	// older omits what earlier releases do not report.
-	replica, down, unready, older atomic.Bool
+	id                     string
+	all                    []*limitedMember
+	srv                    *Server
+	listener               *pipeListener
+	conns                  []net.Conn
+	replica, down, unready atomic.Bool
 }
 
 func startLimitedMembers(t *testing.T, n int) []*limitedMember {
@@ -69,9 +68,7 @@ func (m *limitedMember) Cluster(context.Context) (cs raftnode.ClusterStatus, _ e
 func (m *limitedMember) Activity(_ context.Context, after uint64) map[string][]*trivetpb.ActivitySample {
 	recent := map[string][]*trivetpb.ActivitySample{}
 	for _, p := range m.all {
-		if p.older.Load() {
-			recent[p.id] = []*trivetpb.ActivitySample{{Time: after + 1}}
-		} else if p != m {
+		if p != m {
 			recent[p.id] = p.srv.activity.after(after)
 		}
 	}
@@ -130,14 +127,13 @@ func TestMemberAtItsConnectionLimitIsNotReady(t *testing.T) {
 
 func TestMemberAtConnLimitStaysReadyUnlessAQuorumHasSpareCapacity(t *testing.T) {
 	for name, change := range map[string]func(self, peer *limitedMember){
-		"a peer is full":            func(_, peer *limitedMember) { peer.fill() },
-		"a peer is almost full":     func(_, peer *limitedMember) { peer.hold(testConnLimit - 1) },
-		"a peer is down":            func(_, peer *limitedMember) { peer.down.Store(true) },
-		"a peer is not ready":       func(_, peer *limitedMember) { peer.unready.Store(true) },
-		"a peer serves no HTTP":     func(_, peer *limitedMember) { peer.srv.Close() },
-		"a peer is an older member": func(_, peer *limitedMember) { peer.older.Store(true) },
-		"a peer is a replica":       func(_, peer *limitedMember) { peer.replica.Store(true) },
-		"it is a replica":           func(self, _ *limitedMember) { self.replica.Store(true) },
+		"a peer is full":        func(_, peer *limitedMember) { peer.fill() },
+		"a peer is almost full": func(_, peer *limitedMember) { peer.hold(testConnLimit - 1) },
+		"a peer is down":        func(_, peer *limitedMember) { peer.down.Store(true) },
+		"a peer is not ready":   func(_, peer *limitedMember) { peer.unready.Store(true) },
+		"a peer serves no HTTP": func(_, peer *limitedMember) { peer.srv.Close() },
+		"a peer is a replica":   func(_, peer *limitedMember) { peer.replica.Store(true) },
+		"it is a replica":       func(self, _ *limitedMember) { self.replica.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

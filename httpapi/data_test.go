@@ -17,7 +17,7 @@ import (
 type dataServer struct{ *door }
 
 func newDataServer(t *testing.T, cfg Config) dataServer {
-	return dataServer{openDoor(t, newSoloNode().withPools(t), cfg)}
+	return dataServer{openDoor(t, newSoloNode(), cfg)}
 }
 
 // expect sends a request, and requires the status and that the response contains each part of want
@@ -221,16 +221,4 @@ func TestRangeResumesAfterAGivenKey(t *testing.T) {
 	d.expect("GET /v1/kv?after=a&limit=1", "", 200, `"p/1"`).loosely(t, &first)
 	d.expect("GET /v1/kv?after=a&limit=1&cursor="+first.Next, "", 200, `"p/2/x"`)
 	d.expect("GET /v1/kv?after=a&count_only=true", "", 400, "")
-}
-
-func TestNewerDataOperationsAreRejectedUntilAllMembersAreUpgraded(t *testing.T) {
-	d := dataServer{openDoor(t, newSoloNode(), Config{})}
-	d.node.advance(t, time.Minute)
-	for request, body := range map[string]string{
-		"POST /v1/kv/n?add=1&min=0": "", "POST /v1/kv/n?touch=true": "", "PATCH /v1/kv/n": "{}",
-		"GET /v1/queues": "", "GET /v1/queues/q": "", "POST /v1/queues/q/jobs": `{"json":1}`, "POST /v1/queues/q/receive": "",
-		"GET /v1/indexes": "", "PUT /v1/indexes/price": priceIndex, "POST /v1/indexes/price/query": "",
-	} {
-		d.expect(request, body, 503, "upgrading")
-	}
 }

@@ -61,7 +61,7 @@ func behindHAProxy(t *testing.T, node *soloNode) (string, *tls.Config) {
 }
 
 func TestQueueReceiveBehindHAProxyEndsWhenTheWorkerExits(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	address, config := behindHAProxy(t, node)
 	awaitWaiters := func(want int) {
 		t.Helper()

@@ -22,7 +22,7 @@ func (c *call) header() {
 	} else {
 		c.set("Cache-Control", noStore)
 	}
-	if ids := recoveredFrom(c.srv.node); len(ids) > 0 {
+	if ids := c.srv.node.RecoveredFrom(); len(ids) > 0 {
 		c.set("Trivet-Recovered-From", strings.Join(ids, ", "))
 	}
 	if c.fresh {

@@ -22,9 +22,7 @@ func (s *Server) SetUsageSource(source UsageSource) { s.otherUsage.Store(&source
 func (s *Server) heavyUsers() []store.Usage {
 	heavy := slices.Concat(s.node.Store().HeavyUsers(),
 		fair.HeavyUsers(s.held, s.results, s.responses, s.inFlight, s.watching, s.lockWaits, s.receiving, s.connections, s.streams))
-	if node, ok := s.node.(UsageSource); ok {
-		heavy = append(heavy, node.HeavyUsers()...)
-	}
+	heavy = append(heavy, s.node.HeavyUsers()...)
 	if other := s.otherUsage.Load(); other != nil {
 		heavy = append(heavy, (*other).HeavyUsers()...)
 	}

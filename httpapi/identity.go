@@ -42,7 +42,7 @@ func (c *call) stamp(command *trivetpb.Command) *trivetpb.Command {
 	command.Guards = c.guards
 	switch {
 	case c.id.Key != "":
-		command.Fingerprint = request.KeyedWrite{Command: command}.Fingerprint(c.srv.node.Store().Level())
+		command.Fingerprint = request.KeyedWrite{Command: command}.Fingerprint()
 		command.IdempotencyKey = []byte(c.id.Key)
 	case c.id.Session != 0:
 		command.Session, command.Seq, command.Ack = c.id.Session, c.id.Seq, c.id.Ack

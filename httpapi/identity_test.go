@@ -201,7 +201,6 @@ func TestFingerprintCoversEverythingThatAffectsTheResult(t *testing.T) {
 // A request has the same fingerprint in JSON and protobuf, and different requests have different fingerprints.
 func TestFingerprintIsTheSameInJSONAndProtobuf(t *testing.T) {
 	node := newRecordingNode(nil)
-	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
 	seen := map[string]string{}
 	for _, inner := range []string{
@@ -348,7 +347,6 @@ func TestReadOnlyTxnIsProposedOnlyIfItHasAGuard(t *testing.T) {
 
 func TestPutParsesAndValidatesItsTTLAndLeaseParameters(t *testing.T) {
 	node := newRecordingNode(nil)
-	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
 	ttls := map[string]int{
 		"?ttl=30s": 30_000, "?ttl=1s": 1000, "?ttl=24h": 86_400_000, "?ttl=1.5s": 1500, "?ttl=30d": 30 * 86_400_000,

@@ -153,9 +153,6 @@ func indexView(c *call) (*store.View, *trivetpb.Problem) {
 	if p := firstProblem(p, request.NoPrecondition(c.r.Header)); p != nil {
 		return nil, p
 	}
-	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelData, "indexes"); p != nil {
-		return nil, p
-	}
 	return c.view(freshness, 0)
 }
 

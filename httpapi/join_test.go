@@ -50,7 +50,7 @@ func joinDocument(t testing.TB, id string) string {
 
 // A join token issues certificates for one new member and admits it, and works for no other.
 func TestAJoinTokenAdmitsExactlyOneNewMember(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	_, hash := access.Secret([32]byte{5})
 	text, _ := access.Secret([32]byte{5})
 	results, err := node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{
@@ -105,7 +105,7 @@ func TestAJoinTokenAdmitsExactlyOneNewMember(t *testing.T) {
 
 // A removed member does not come back with the token that it joined with.
 func TestAJoinTokenIsRevokedWhenItsMemberIsRemoved(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	text, hash := access.Secret([32]byte{5})
 	results, err := node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{

@@ -80,10 +80,6 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_PRECONDITION_FAILED, ModRevision: it.ModRevision}
 	}
 	tag := request.EntityTag(it.ModRevision, mediaType)
-	if s.node.Store().Level() < store.LevelPools {
-		// A member of release 0.1 may still be in the cluster, and it would reject the JSON form's ETag.
-		tag = request.EntityTag(it.ModRevision, media.OctetStream)
-	}
 	c.set("Etag", tag)
 	c.set("Vary", "Accept")
 	c.cacheable = true

@@ -29,7 +29,7 @@ type step struct {
 // play plays a scenario on a fresh server.
 func play(t *testing.T, steps []step) {
 	t.Helper()
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	for i, s := range steps {
 		r := d.do(s.method, s.path, s.body, s.headers...)
 		require.Equal(t, s.status, r.status, "step %d: %s %s: %s", i, s.method, s.path, r.body)
@@ -204,9 +204,6 @@ func TestConditionalRequestsAcceptWeakListedAndJSONETags(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	asJSON := "Accept: application/json"
-	// Release 0.1 rejects other tags, and may still be in the cluster.
-	require.Equal(t, `"2"`, d.do("GET", "/v1/kv/a", "", asJSON).header.Get("Etag"))
-	d.node.withPools(t)
 	require.Equal(t, `"2"`, d.do("GET", "/v1/kv/a", "").header.Get("Etag"))
 	require.Equal(t, `"2-json"`, d.do("GET", "/v1/kv/a", "", asJSON).header.Get("Etag"))
 	for _, row := range []struct {

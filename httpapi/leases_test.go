@@ -333,8 +333,6 @@ func TestPagingThroughLeasesReturnsEachLeaseOnce(t *testing.T) {
 func TestLeaseListCursorAcceptsIDsBeyond53Bits(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
 	for _, id := range []uint64{1 << 62, 1<<62 + 1} {
 		results, err := node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 60_000, Id: id}}}}, nil)
 		require.NoError(t, err)

@@ -101,7 +101,7 @@ func TestImpairedMemberClosesConnectionsAfterAResponseUnlessJustOpened(t *testin
 	}{{false, time.Hour, false}, {true, 0, false}, {true, time.Second, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			d := openVirtualDoor(t, newSoloNode(), Config{HeaderTimeout: 2 * time.Hour})
-			d.srv.impaired = func() bool { return row.impaired }
+			d.node.impaired.Store(row.impaired)
 			c := d.dial()
 			require.NoError(t, c.SetDeadline(time.Time{}))
 			time.Sleep(row.age)

@@ -341,7 +341,7 @@ func TestStatusAndHealthEndpoints(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "12345")
 	d := openDoor(t, node, Config{})
-	require.JSONEq(t, `{"node":"n1","cluster":"c-test","role":"leader","leader":"n1","term":3,"commit_index":1,"applied_index":1,
+	require.JSONEq(t, `{"node":"n1","cluster":"c-test","role":"leader","leader":"n1","term":3,"commit_index":2,"applied_index":2,"reserved_bytes":0,
 		"revision":2,"compact_revision":1,"state_hash":"0000000000000abc","keys":1,"bytes":134,"quota_bytes":0,"watchers":0,"uptime":"1m30s","version":"v0"}`,
 		d.do("GET", "/v1/status", "").body)
 	require.JSONEq(t, `{"cluster":"c-test","leader":"n1","term":3,"members":[

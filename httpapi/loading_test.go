@@ -45,7 +45,7 @@ func loadingFollower(t *testing.T, leader *soloNode) *soloNode {
 // The leader commits a follower's writes, so their responses must not need the follower's state.
 func TestMemberLoadingASnapshotRespondsWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		leader := newSoloNode().withPools(t)
+		leader := newSoloNode()
 		leader.put(t, "doc", `{"n":1}`)
 		d := openVirtualDoor(t, loadingFollower(t, leader), Config{})
 		const ok, created, notFresh = http.StatusOK, http.StatusCreated, http.StatusServiceUnavailable

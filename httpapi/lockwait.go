@@ -13,7 +13,6 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
-	"trivet/raftnode"
 )
 
 // Waiting for a lock
@@ -49,11 +48,6 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if len(command.Continues) > 0 {
-		if p := checkContinuesSupported(c); p != nil {
-			return p
-		}
-	}
 	mayLock := func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }
 	if p := c.may(mayLock); p != nil {
 		return p
@@ -83,24 +77,6 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.respond(http.StatusOK, media.JSON, encode.LockAcquired(name, holder))
-	return nil
-}
-
-// checkContinuesSupported rejects the field continues until every member supports it, because an older member
-// would halt when it applied such a log entry.
-func checkContinuesSupported(c *call) *trivetpb.Problem {
-	data := c.srv.node.Store()
-	if data.Continues() {
-		return nil
-	}
-	// This member may only be behind, for example because it has just started.
-	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
-		return p
-	}
-	c.fresh = false // omit the freshness headers
-	if !data.Continues() {
-		return request.Invalid("field continues is supported only after all members are upgraded: complete the upgrade, or omit the field")
-	}
 	return nil
 }
 

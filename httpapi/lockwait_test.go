@@ -12,7 +12,6 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 // waiting is a lock request that is waiting in the queue.
@@ -68,7 +67,7 @@ func (w *waiting) held(t testing.TB) lockJSON {
 
 // A waiter whose token was revoked gets neither the lock nor its state.
 func TestLockWaiterWhoseAPITokenIsRevokedDoesNotGetTheLock(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Locks, "l", access.Write)}})
 	first := d.lock("l", `{"owner":"A"}`)
@@ -372,16 +371,13 @@ func (d *door) shutDown() {
 	require.NoError(d.t, d.srv.Shutdown(ctx))
 }
 
-// A request that continues another takes its place, once the cluster supports that.
+// A request that continues another takes its place.
 func TestLockRequestWithContinuesKeepsTheEarlierQueuePosition(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", "")
 	first := d.wait(1, "l", `{"wait":"30s"}`, "Idempotency-Key: k1")
 	d.wait(2, "l", `{"wait":"1h"}`)
 	next := `{"wait":"40s","continues":"k1"}`
-	d.do("POST", "/v1/locks/l", next, "Idempotency-Key: k2").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	_, err := d.node.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
 	d.do("POST", "/v1/locks/l", `{"continues":"k1"}`).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	d.do("POST", "/v1/locks/l", `{"wait":"1s","continues":"not one"}`).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	first.cancel()
@@ -409,8 +405,6 @@ func TestAContinuedLockWaitOutlivesTheEarlierRequest(t *testing.T) {
 		return node.apply(commands, nil)
 	}
 	d := openDoor(t, node, Config{})
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
 	a := d.lock("l", "")
 	first := d.wait(1, "l", `{"wait":"20ms"}`, "Idempotency-Key: k1")
 	place := d.lockState("l").Queue[0].Token

@@ -34,10 +34,6 @@ const (
 //
 // Internal Raft entries, such as configuration changes, are sent without their data.
 func (s *Server) getLog(c *call) *trivetpb.Problem {
-	node, ok := s.node.(logNode)
-	if !ok {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member does not serve its log"}
-	}
 	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
@@ -72,11 +68,11 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	})}
 	c.header()
 	c.set("Content-Type", media.OctetStream)
-	err := w.gather(node, &from)
+	err := w.gather(s.node, &from)
 	if err == nil && wait > 0 && c.r.Method != http.MethodHead {
 		c.releaseSlot() // a long poll must not hold a slot that short requests need
 		w.flush()       // send the headers immediately
-		err = w.follow(node, from, wait)
+		err = w.follow(s.node, from, wait)
 	}
 	if err == nil || c.started {
 		w.flush()
@@ -108,7 +104,7 @@ func (w *logWriter) full() bool { return w.err != nil || w.sent+len(w.buf) >= ma
 
 // gather buffers the applied entries from *next on until the response is full, advances *next, and sends each
 // full chunk. It returns ReadLog's error.
-func (w *logWriter) gather(node logNode, next *uint64) (err error) {
+func (w *logWriter) gather(node Node, next *uint64) (err error) {
 	paced := node.PaceLog(w)
 	*next, err = node.ReadLog(*next, func(e raftnode.LogEntry) bool {
 		entry := logstream.Entry{Index: e.Index, At: e.At, Kind: logstream.Other}
@@ -128,7 +124,7 @@ func (w *logWriter) gather(node logNode, next *uint64) (err error) {
 }
 
 // follow sends entries from index next on as they are applied, for at most the duration wait.
-func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error {
+func (w *logWriter) follow(node Node, next uint64, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(w.c.r.Context(), wait)
 	defer cancel()
 	defer context.AfterFunc(w.c.srv.life, cancel)()

@@ -43,7 +43,7 @@ func applyLog(t *testing.T, s *store.Store, body io.Reader) (logstream.Header, u
 func TestLogEndpointReturnsEntriesStartingAtTheRequestedIndex(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
-	node.put(t, "a", "1", "b", "2", "a", "3")
+	node.put(t, "a", "1", "a", "3")
 	d := openDoor(t, node, Config{})
 	copied := store.New()
 	r := d.do("GET", "/v1/log?from_index=1", "")
@@ -86,7 +86,7 @@ func TestLogResponsesAreLimitedInSizeAndCanBeResumed(t *testing.T) {
 	}
 	d := openDoor(t, node, Config{})
 	copied, next := store.New(), uint64(1)
-	for _, most := range []uint64{17, 21} {
+	for _, most := range []uint64{18, 22} {
 		_, next = applyLog(t, copied, strings.NewReader(d.do("GET", "/v1/log?from_index="+itoa(int(next)), "").body))
 		require.Equal(t, most, next)
 	}

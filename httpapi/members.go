@@ -15,6 +15,7 @@ import (
 
 // Membership changes the members of the cluster. All changes are idempotent.
 type Membership interface {
+	CheckNewMember(ctx context.Context, m raftnode.NewMember) error
 	AddMember(ctx context.Context, m raftnode.NewMember) (raftnode.MemberChange, error)
 	RemoveMember(ctx context.Context, id string) (raftnode.MemberChange, error)
 	PromoteMember(ctx context.Context, id string) (raftnode.MemberChange, error)
@@ -22,6 +23,7 @@ type Membership interface {
 	// Transfer gives leadership to the voter named to, or to any voter if to is "". It returns the
 	// new leader.
 	Transfer(ctx context.Context, to string) (leader string, err error)
+	FinalizeUpgrade(ctx context.Context) error
 }
 
 // addMember serves POST /v1/cluster/members.
@@ -34,8 +36,8 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.audit().describe(slog.String("id", v.ID), slog.String("peer", v.Peer), slog.String("role", roleName(!v.Replica)))
-	if node, ok := s.node.(memberChecker); ok && c.caller != nil && c.caller.Join {
-		if err := node.CheckNewMember(c.begin(), v); err != nil {
+	if c.caller != nil && c.caller.Join {
+		if err := s.node.CheckNewMember(c.begin(), v); err != nil {
 			return s.problemOf(err, false)
 		}
 	}
@@ -52,7 +54,7 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 		status = http.StatusCreated
 	}
 	doc := adminjson.MemberAdded{
-		Cluster: s.node.ClusterID(), RecoveredFrom: recoveredFrom(s.node), ID: v.ID, Peer: v.Peer, Role: roleName(!v.Replica && !change.CatchingUp),
+		Cluster: s.node.ClusterID(), RecoveredFrom: s.node.RecoveredFrom(), ID: v.ID, Peer: v.Peer, Role: roleName(!v.Replica && !change.CatchingUp),
 		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []adminjson.Peer{}, Keys: change.Keys,
 	}
 	for _, m := range change.Members {
@@ -141,13 +143,10 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 	if p := firstProblem(c.refuseIdentityAndGuards(), c.noBody()); p != nil {
 		return p
 	}
-	level := s.node.Store().Level()
-	if node, ok := s.node.(finalizer); ok { // other implementations of Node cannot hold back a feature level
-		if err := node.FinalizeUpgrade(c.begin()); err != nil {
-			return s.problemOf(err, true)
-		}
-		level = s.node.Store().KnownLevel()
+	if err := s.node.FinalizeUpgrade(c.begin()); err != nil {
+		return s.problemOf(err, true)
 	}
+	level := s.node.Store().KnownLevel()
 	c.audit().describe(slog.Uint64("level", level))
 	c.respond(http.StatusOK, media.JSON, append(encode.AppendNumber(nil, `{"level":`, level), '}', '\n'))
 	return nil

@@ -76,7 +76,7 @@ func TestChunkedBodyOverBothSizeAndMemoryLimitsGets413(t *testing.T) {
 
 func TestSmallListsAndPoolJoinsSucceedWhenTheResultBudgetIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(newSoloNode().withPools(t), Config{})
+		s, err := New(newSoloNode(), Config{})
 		require.NoError(t, err)
 		do := func(method string, parts ...string) {
 			w := httptest.NewRecorder()

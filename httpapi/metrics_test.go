@@ -132,7 +132,7 @@ func scrape(t testing.TB, base string) map[string]float64 {
 
 // The output passes Prometheus' linter, has every documented metric after some activity, and has no duplicates.
 func TestMetricsPassThePrometheusLinter(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	node.counted = raftnode.Stats{
 		Proven: true, LeaderRoundTrip: 1, DiskSize: 1, MemoryLimit: 1, Peers: []raftnode.PeerStats{{ID: "n2"}},
 		Reads:           map[raftnode.Consistency]uint64{raftnode.Stale: 1},

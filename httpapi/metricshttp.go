@@ -48,7 +48,6 @@ const (
 	refusedRestores    refusal = "restores"
 	refusedLogs        refusal = "logs"
 	refusedScrapes     refusal = "scrapes"
-	refusedTokens      refusal = "tokens" // no longer counted, but kept because earlier releases exported the series
 	refusedResponses   refusal = "responses"
 	refusedCPU         refusal = "cpu"
 	refusedStreams     refusal = "streams"
@@ -57,7 +56,7 @@ const (
 
 var refusals = []refusal{
 	refusedRequests, refusedWatches, refusedConnections, refusedBodies, refusedResponses, refusedStreams, refusedQueueWaits,
-	refusedLockWaits, refusedSnapshots, refusedRestores, refusedLogs, refusedScrapes, refusedTokens, refusedCPU,
+	refusedLockWaits, refusedSnapshots, refusedRestores, refusedLogs, refusedScrapes, refusedCPU,
 }
 
 func newHTTPMetrics(s *Server) *httpMetrics {

@@ -53,7 +53,7 @@ func TestPoolMetricsTrackInstancesPartitionsAndHandovers(t *testing.T) {
 
 // The number of labels is bounded, regardless of the number of pools.
 func TestPoolMetricLabelsAreBounded(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	defer http.DefaultClient.CloseIdleConnections()
 	for i := range 103 {
 		require.Equal(t, 201, d.do("PUT", fmt.Sprintf("/v1/pools/p%03d", i), `{"partitions":2}`).status)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -46,7 +45,7 @@ func TestTxnDepthIsLimited(t *testing.T) {
 }
 
 func TestNestedTxnsCompareAgainstTheStateBeforeTheOuterTxn(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	node.put(t, "a", "1", "b", "1") // revisions 2 and 3
 	absent := func(key string) string {
@@ -72,30 +71,4 @@ func TestNestedTxnsCompareAgainstTheStateBeforeTheOuterTxn(t *testing.T) {
 	r = d.do("POST", "/v1/txn?consistency=stale", `{"then":[{"op":"txn",`+absent("a")+`,"else":[{"op":"get","key":"a"}]}]}`)
 	require.Contains(t, r.body, `"results":[{"status":200,"succeeded":false,"results":[{"status":200,"key":"a","value":"1"`)
 	require.Equal(t, before, node.data.Stats().Index)
-}
-
-// During an upgrade, only the unsupported write is rejected. Reads are served locally.
-func TestUnsupportedWritesAreRejectedDuringAnUpgrade(t *testing.T) {
-	node := newSoloNode()
-	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelEtcd - 1})
-	require.NoError(t, err)
-	node.put(t, "a", "1")
-	node.advance(t, time.Hour)
-	d := openDoor(t, node, Config{})
-	const put = `{"op":"put","key":"b","value":""}`
-	for op, what := range map[string]string{
-		`{"op":"txn","then":[{"op":"get","key":"a"}]}`: "a txn in a txn",
-		`{"op":"range","prefix":"a","order":"desc"}`:   "a range that is sorted",
-		`{"op":"range","prefix":"a","revision":2}`:     "a range that is sorted, filtered, without a limit, or of an earlier revision",
-	} {
-		p := d.do("POST", "/v1/txn", `{"then":[`+put+`,`+op+`]}`).requireProblem(t, trivetpb.Code_UPGRADING)
-		require.Contains(t, p.Detail, "the cluster supports "+what)
-		require.Equal(t, "not_applied", p.Outcome)
-		r := d.do("POST", "/v1/batch", `{"ops":[{"op":"txn","then":[`+put+`,`+op+`]},{"op":"add","key":"n","delta":1}]}`)
-		require.Contains(t, r.body, `"code":"upgrading"`)
-		require.Contains(t, r.body, `{"status":200,`)
-		r = d.do("POST", "/v1/txn", `{"then":[`+op+`]}`)
-		require.Equal(t, 200, r.status, r.body)
-		require.Contains(t, r.body, `"key":"a","value":"1"`)
-	}
 }

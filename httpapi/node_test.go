@@ -56,6 +56,7 @@ type soloNode struct {
 	failed     string
 	leaderless atomic.Bool // it knows no leader
 	lagging    atomic.Bool
+	impaired   atomic.Bool
 	done       chan struct{} // closed when the node has stopped
 	counted    raftnode.Stats
 
@@ -66,10 +67,20 @@ type soloNode struct {
 	appended chan struct{}
 
 	asked  []raftnode.ReadOptions // the arguments of the calls to AwaitRead
-	lagged []uint64               // the arguments of the calls to Ready
+	lagged []uint64               // the arguments of the calls to Readiness
 }
 
-func newSoloNode() *soloNode { return &soloNode{data: store.New(), done: make(chan struct{})} }
+func newSoloNode() *soloNode { return newSoloNodeAt(store.Level) }
+
+// newSoloNodeAt returns a node that has applied a term-start entry of the given feature level.
+func newSoloNodeAt(level uint64) *soloNode {
+	n := &soloNode{data: store.New(), done: make(chan struct{}), keepsLog: true}
+	if _, err := n.apply(nil, &trivetpb.Settings{Level: level}); err != nil {
+		panic(err)
+	}
+	n.keepsLog = false
+	return n
+}
 
 func (n *soloNode) PaceLog(w io.Writer) io.Writer {
 	n.logsPaced.Add(1)
@@ -204,7 +215,27 @@ func (n *soloNode) stop() {
 	close(n.done)
 }
 
-func (n *soloNode) Lagging() bool { return n.lagging.Load() }
+func (n *soloNode) Lagging() bool       { return n.lagging.Load() }
+func (n *soloNode) Impaired() bool      { return n.impaired.Load() }
+func (n *soloNode) ReachesLeader() bool { return !n.leaderless.Load() }
+
+// These methods have nothing to do without other members or an earlier cluster.
+
+func (*soloNode) Origin() string                                           { return "" }
+func (*soloNode) RecoveredFrom() []string                                  { return nil }
+func (*soloNode) HeavyUsers() []store.Usage                                { return nil }
+func (*soloNode) AwaitForwarded(context.Context) bool                      { return true }
+func (*soloNode) SetActivity(raftnode.ActivitySource)                      {}
+func (*soloNode) FinalizeUpgrade(context.Context) error                    { return nil }
+func (*soloNode) CheckNewMember(context.Context, raftnode.NewMember) error { return nil }
+
+func (*soloNode) Activity(context.Context, uint64) map[string][]*trivetpb.ActivitySample {
+	return map[string][]*trivetpb.ActivitySample{}
+}
+
+func (*soloNode) PrepareRestore(context.Context, *trivetpb.SnapshotHeader) (raftnode.RestoreRoom, error) {
+	return raftnode.RestoreRoom{}, nil
+}
 
 func (n *soloNode) Status() raftnode.Status {
 	stats, leader := n.data.Stats(), "n1"
@@ -227,11 +258,11 @@ func (n *soloNode) Cluster(ctx context.Context) (raftnode.ClusterStatus, error) 
 	}}, nil
 }
 
-func (n *soloNode) Ready(maxLag uint64) []string {
+func (n *soloNode) Readiness(maxLag uint64) (reasons, public []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lagged = append(n.lagged, maxLag)
-	return n.reasons
+	return n.reasons, nil
 }
 
 func (n *soloNode) Stats() raftnode.Stats { return n.counted }

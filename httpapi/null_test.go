@@ -125,7 +125,7 @@ func (g nullCases) of(schema map[string]any) (cases []nullCase) {
 func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) {
 	root, total := openAPIRoot(t), 0
 	variable, offset := regexp.MustCompile(`\{\w+\}`), regexp.MustCompile(` \(byte \d+\)`)
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	srv, err := New(node, Config{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer srv.Close()
@@ -165,7 +165,7 @@ func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) 
 }
 
 func TestNullInTheFieldNamedJSONIsAValueOnlyIfTheOpStillNeedsOne(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "doc", `{"a":null,"n":1}`, "null", "null")
 	for body, want := range map[string]string{
 		`{"if":[{"key":"doc","target":"field","field":"/a","op":"==","json":null}]}`:         `"succeeded":true`,

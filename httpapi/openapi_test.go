@@ -99,7 +99,6 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	sessions := "/v1/sessions/" + strings.TrimPrefix(session, "Trivet-Session: ")
 	_, err := d.node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_LockAcquire{LockAcquire: &trivetpb.LockAcquire{Name: []byte("held"), TtlMs: 5000, WaitMs: 5000}}}}, nil)
 	require.NoError(t, err)
-	d.node.withPools(t)
 	snapshot := d.do("GET", "/v1/snapshot", "").body
 	for _, call := range []struct {
 		method, path, target, body string

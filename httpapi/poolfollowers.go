@@ -51,9 +51,6 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 		return p
 	}
 	value, _ := json.Marshal(report) // numbers and strings always encode
-	if p := s.gate.AwaitLevel(c.begin(), store.LevelPools, "pools"); p != nil {
-		return p
-	}
 	op := &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{
 		If: []*trivetpb.Compare{{
 			Key: []byte(poolKey(pool, "settings")), Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_NOT_EQUAL,

@@ -2,12 +2,8 @@ package httpapi
 
 import (
 	"context"
-	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -15,22 +11,12 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
-	"trivet/raftnode"
 	"trivet/store"
 )
-
-// withPools raises the node to the feature level of pools.
-func (n *soloNode) withPools(t testing.TB) *soloNode {
-	t.Helper()
-	_, err := n.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
-	return n
-}
 
 // The calls on pools become these commands, with the identity of the request.
 func TestPoolRequestsMapToStoreCommands(t *testing.T) {
 	node := newRecordingNode(nil)
-	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
 	for _, row := range []struct {
 		method, path, body string
@@ -86,7 +72,6 @@ func TestPoolRequestsMapToStoreCommands(t *testing.T) {
 
 func TestInvalidPoolRequestsAreRejected(t *testing.T) {
 	node := newRecordingNode(nil)
-	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
 	const in = "/v1/pools/b/instances/b-1"
 	for _, row := range []struct{ method, path, body, says string }{
@@ -156,11 +141,6 @@ func TestInvalidPoolRequestsAreRejected(t *testing.T) {
 	}
 }
 
-// Below their feature level, no route proposes pool commands or TTLs beyond a day. Other writes are unaffected.
-func TestCommandsRequireTheirFeatureLevel(t *testing.T) {
-	synctest.Test(t, nothingIsProposedEarly)
-}
-
 func nothingIsProposedEarly(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openVirtualDoor(t, node.soloNode, Config{})
@@ -206,42 +186,6 @@ func nothingIsProposedEarly(t *testing.T) {
 	require.Equal(t, 1, strings.Count(r.body, `"code":"upgrading"`), r.body)
 }
 
-// An upgrade may take hours, so requests do not wait for it.
-func TestRequestThatNeedsAnUpgradeFailsWithoutWaiting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newSoloNode()
-		node.advance(t, gate.NewClusterWait)
-		srv, err := New(node, Config{})
-		require.NoError(t, err)
-		began := time.Now()
-		w := httptest.NewRecorder()
-		srv.ServeHTTP(w, httptest.NewRequest("PUT", "/v1/kv/k?ttl=30d", strings.NewReader("v")))
-		require.Equal(t, 503, w.Code, w.Body)
-		require.Zero(t, time.Since(began))
-	})
-}
-
-// In a new cluster, the first request waits for the feature level.
-func TestTheFirstPoolRequestWaitsForTheFeatureLevel(t *testing.T) {
-	node := newSoloNode()
-	asked := make(chan struct{})
-	var once sync.Once
-	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
-		once.Do(func() { close(asked) })
-		return raftnode.Proof{}, nil
-	}
-	d := openDoor(t, node, Config{})
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		if r := d.do("PUT", "/v1/pools/b?timeout=1m", ""); r.status != 201 {
-			t.Error(r.body)
-		}
-	})
-	<-asked
-	node.withPools(t)
-	wg.Wait()
-}
-
 func keysOf(commands []*trivetpb.Command) (keys []string) {
 	for _, c := range commands {
 		keys = append(keys, string(c.GetOp().GetPut().GetKey())+string(c.GetOp().GetAdd().GetKey()))
@@ -252,7 +196,6 @@ func keysOf(commands []*trivetpb.Command) (keys []string) {
 // A partition guard is accepted as a header, in JSON and in protobuf.
 func TestPartitionGuardsAreParsedInEveryFormat(t *testing.T) {
 	node := newRecordingNode(nil)
-	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
 	own := &trivetpb.Guard{Pool: []byte("b"), Partition: 17, Token: 4711}
 	other := &trivetpb.Guard{Pool: []byte("b"), Partition: 3, Token: 8}

@@ -41,7 +41,7 @@ type drainJSON struct {
 // openPool serves a node that has a pool b.
 func openPool(t testing.TB, settings string) *door {
 	t.Helper()
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	r := d.do("PUT", "/v1/pools/b", settings)
 	require.Equal(t, 201, r.status, r.body)
 	return d
@@ -78,7 +78,7 @@ func (d *door) releaseAll(id string) {
 }
 
 func TestPoolCreateUpdateAndDelete(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, `{"revision":1,"pools":[]}`+"\n", d.do("GET", "/v1/pools", "").body)
 	const made = `{"name":"b","partitions":256,"ttl":"10s","moves":16,"settle":"1s","handover":"10s","instance_count":0,"draining":0,"owned":0,"releasing":0}`
 	r := d.do("PUT", "/v1/pools/b", "", "Idempotency-Key: k")
@@ -346,7 +346,7 @@ func TestDrainWaitEndsWhenTheClientGoesAwayOrTheMemberStops(t *testing.T) {
 
 // A follower responds from its own state, once it has applied the write.
 func TestLaggingMemberAppliesAPoolWriteBeforeResponding(t *testing.T) {
-	leader, node := newSoloNode().withPools(t), newSoloNode().withPools(t)
+	leader, node := newSoloNode(), newSoloNode()
 	var behind [][]*trivetpb.Command // what the leader has applied and the member has not
 	node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		behind = append(behind, commands)

@@ -99,10 +99,10 @@ func queuesAfter(data *store.Store, after string) iter.Seq[store.QueueInfo] {
 	}
 }
 
-// awaitQueues waits until the queue statistics are as fresh as requested. Lower feature levels do not
-// maintain them.
+// awaitQueues waits until the queue statistics are as fresh as requested. A state below store.MinLevel
+// may not maintain them.
 func awaitQueues(c *call) *trivetpb.Problem {
-	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelData, "queues"); p != nil {
+	if p := c.srv.gate.AwaitLevel(c.begin(), store.MinLevel, "reading queues through this member"); p != nil {
 		return p
 	}
 	return c.awaitFreshness()

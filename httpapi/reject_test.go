@@ -40,7 +40,7 @@ func TestUnauthenticatedRequestIsRejectedBeforeItsBodyArrives(t *testing.T) {
 
 func TestARejectedBodyThatStallsEndsItsConnection(t *testing.T) {
 	for _, disableFastPath := range []bool{false, true} {
-		d := openDoor(t, newSoloNode().withPools(t), Config{RequireToken: true, DisableFastPath: disableFastPath, BodyTimeout: time.Millisecond})
+		d := openDoor(t, newSoloNode(), Config{RequireToken: true, DisableFastPath: disableFastPath, BodyTimeout: time.Millisecond})
 		c := d.dial()
 		c.send("PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n")
 		require.Equal(t, 401, c.receive("PUT").status)

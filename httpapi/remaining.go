@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -25,15 +24,10 @@ const (
 	invisible
 )
 
-// forwardingNode is a Node whose store may lack a write when Propose returns.
-type forwardingNode interface {
-	AwaitForwarded(context.Context) bool
-}
-
 func (c *call) seesOwnWrites() bool {
 	if c.ownWrites == unchecked {
 		c.ownWrites = visible
-		if n, ok := c.srv.node.(forwardingNode); ok && (c.srv.node.Store().Loading() || !n.AwaitForwarded(c.begin())) {
+		if c.srv.node.Store().Loading() || !c.srv.node.AwaitForwarded(c.begin()) {
 			c.ownWrites = invisible
 		}
 	}

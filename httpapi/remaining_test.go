@@ -13,7 +13,7 @@ import (
 )
 
 func TestResponsesReportAKeysRemainingTTL(t *testing.T) {
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	d.do("POST", "/v1/kv/n?add=1&ttl=60s", "")
 	d.do("PUT", "/v1/kv/doc?ttl=60s", `{"n":1}`)
 	d.node.put(t, "forever", "1")

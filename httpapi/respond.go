@@ -26,7 +26,7 @@ func (c *call) writeHead(status int) {
 		// The connection will be closed soon, so the client must not reuse it.
 		c.set("Connection", "close")
 	}
-	if c.conn != nil && c.srv.impaired() && c.conn.Age() >= impairedConnLife {
+	if c.conn != nil && c.srv.node.Impaired() && c.conn.Age() >= impairedConnLife {
 		// Behind a TCP balancer, only a new connection can reach another member.
 		c.set("Connection", "close")
 	}

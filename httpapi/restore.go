@@ -12,7 +12,6 @@ import (
 	"mime"
 	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -68,11 +67,8 @@ type upload struct {
 	sent time.Time
 	// info describes the contents of the file.
 	info *store.SnapshotInfo
-	// room and maxBytes limit the size of the file.
-	room     raftnode.RestoreRoom
-	maxBytes int64
-	// warning, if not empty, is included in the response to a successful restore.
-	warning string
+	// room limits the size of the file.
+	room raftnode.RestoreRoom
 }
 
 // putSnapshot serves PUT /v1/snapshot.
@@ -93,7 +89,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 		return c.overloaded(refusedRestores, "a restore is already in progress on this member")
 	}
 	defer s.restores.Release(c.name(), 1)
-	u := &upload{c: c, id: randomID(), sent: time.Now(), maxBytes: s.cfg.MaxRestoreBytes}
+	u := &upload{c: c, id: randomID(), sent: time.Now()}
 	result, p := u.restore()
 	// Restart the write deadline, which the upload may have used up.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
@@ -106,9 +102,6 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	b = encode.AppendNumber(b, `,"keys":`, u.info.Keys)
 	b = encode.AppendNumber(b, `,"bytes":`, u.info.Bytes)
 	b = encode.AppendNumber(b, `,"leases":`, u.info.Leases)
-	if u.warning != "" {
-		b = strconv.AppendQuote(append(b, `,"warning":`...), u.warning)
-	}
 	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
@@ -218,8 +211,8 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 		}
 		size += int64(len(chunk))
 		known := max(size, u.c.r.ContentLength)
-		if known > u.maxBytes {
-			return nil, snapshotTooLarge(u.maxBytes)
+		if limit := u.c.srv.cfg.MaxRestoreBytes; known > limit {
+			return nil, snapshotTooLarge(limit)
 		}
 		if _, err := verify.Write(chunk); err != nil {
 			return nil, request.Invalid("the snapshot is corrupt") // replaced by the result of the check, which says why
@@ -250,8 +243,8 @@ func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
 	_, err := s.node.AwaitRead(ctx, raftnode.ReadOptions{})
-	if n, ok := s.node.(restorePreparer); ok && err == nil {
-		u.room, err = n.PrepareRestore(ctx, file)
+	if err == nil {
+		u.room, err = s.node.PrepareRestore(ctx, file)
 	}
 	data, level := s.node.Store(), file.GetSettings().GetLevel()
 	if hold := s.node.Status().HoldLevel; err == nil && level <= cmp.Or(hold, data.KnownLevel()) {
@@ -269,10 +262,8 @@ func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 	case err != nil:
 		return s.problemOf(err, false)
-	case data.Level() < store.LevelRestore:
-		u.maxBytes = min(u.maxBytes, store.MaxUploadBytes)
 	}
-	return nil
+	return s.gate.AwaitLevel(ctx, store.MinLevel, "restores through this member")
 }
 
 // notASnapshot returns a problem with the store's description of what is wrong with the file.
@@ -346,11 +337,7 @@ func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 	timeout := restoreCommitTimeout + time.Duration(u.info.Bytes/restoreBytesPerSecond)*time.Second
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.c.r.Context()), timeout)
 	defer cancel()
-	commit, p := u.newCommit(ctx)
-	if p != nil {
-		u.abort()
-		return nil, p
-	}
+	commit := u.newCommit()
 	command := &trivetpb.Command{Command: &trivetpb.Command_RestoreCommit{RestoreCommit: commit}}
 	result, p := u.propose(ctx, command, func(p *trivetpb.Problem) bool {
 		return !p.Unknown && (p.Code == trivetpb.Code_NO_LEADER || p.Code == trivetpb.Code_OVERLOADED)
@@ -361,33 +348,19 @@ func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 	return result, p
 }
 
-const noJumpWarning = "the backup is from another cluster, and this one's feature level has no revision jumps, so revisions and " +
-	"fencing tokens may be issued twice: upgrade all members, run trivet cluster finalize, and restore again"
-
 // newCommit returns the commit command, with what the state machine needs for a revision jump.
-func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trivetpb.Problem) {
+func (u *upload) newCommit() *trivetpb.RestoreCommit {
 	s, file := u.c.srv, u.info.Header
-	commit := &trivetpb.RestoreCommit{Upload: u.id, Size: uint64(u.size)}
-	switch p := s.gate.AwaitLevel(ctx, store.LevelLineage, "revision jumps"); {
-	case p.GetCode() == trivetpb.Code_UPGRADING:
-		if !s.node.Store().IsOwnPast(file) {
-			u.warning = noJumpWarning
-			s.cfg.Logger.Warn(u.warning)
-		}
-		return commit, nil
-	case p != nil:
-		return nil, p
-	}
-	commit.UnixMicros = uint64(time.Now().UnixMicro())
+	commit := &trivetpb.RestoreCommit{Upload: u.id, Size: uint64(u.size), UnixMicros: uint64(time.Now().UnixMicro())}
 	if commit.UnixMicros <= max(file.Revision, file.NextToken) {
 		s.cfg.Logger.Warn("the wall clock is behind the backup's revision, so revisions may be issued twice; correct the clock", "revision", file.Revision)
 	}
 	// A file from an older release does not name its cluster. If that cluster was started with the same command
 	// line as this one, its ID equals this cluster's origin, so record that as the source.
-	if n, ok := s.node.(originNode); ok && file.Cluster == "" {
-		commit.Source = n.Origin()
+	if file.Cluster == "" {
+		commit.Source = s.node.Origin()
 	}
-	return commit, nil
+	return commit
 }
 
 // abort makes the members discard what was staged. If it fails, they discard it by themselves after

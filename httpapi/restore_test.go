@@ -110,7 +110,7 @@ func TestRestoreRetriesProposalsAfterTransientErrorsAndReportsOthers(t *testing.
 				return
 			}
 			require.Equal(t, 200, r.status, r.body)
-			require.JSONEq(t, `{"revision":9,"keys":3,"bytes":`+itoa(3<<20+3*(2+128))+`,"leases":0,"warning":"`+noJumpWarning+`"}`, r.body)
+			require.JSONEq(t, `{"revision":9,"keys":3,"bytes":`+itoa(3<<20+3*(2+128))+`,"leases":0}`, r.body)
 			require.Equal(t, "9", r.header.Get("Trivet-Revision"))
 			require.Equal(t, file, node.files[node.commits[0]])
 			require.Empty(t, node.aborts)
@@ -163,30 +163,6 @@ func TestCorruptBackupsAreRejectedBeforeTheCommit(t *testing.T) {
 			require.EqualValues(t, 0, d.srv.restores.Used())
 		})
 	}
-}
-
-// A small file may expand beyond the available space. It is rejected before staging.
-func TestABackupBeyondTheQuotaIsNotProposed(t *testing.T) {
-	src := newSoloNode()
-	var ops []*trivetpb.Command
-	for i := range 40 {
-		ops = append(ops, &trivetpb.Command{Command: &trivetpb.Command_Op{Op: &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
-			Key: []byte(strconv.Itoa(i)), Value: make([]byte, 100_000)}}}}})
-	}
-	_, err := src.Propose(t.Context(), ops)
-	require.NoError(t, err)
-	file := openDoor(t, src, Config{}).do("GET", "/v1/snapshot", "").body
-	require.Less(t, len(file), 20_000)
-
-	node := newUploads()
-	_, err = node.data.Apply(1, &trivetpb.Entry{Commands: []*trivetpb.Command{{Command: &trivetpb.Command_Marker{
-		Marker: &trivetpb.Marker{Term: 1, Settings: &trivetpb.Settings{QuotaBytes: 1 << 20}}}}}})
-	require.NoError(t, err)
-	d := openDoor(t, node.soloNode, Config{})
-	p := d.do("PUT", "/v1/snapshot", file).requireProblem(t, trivetpb.Code_QUOTA_EXCEEDED)
-	require.Equal(t, "not_applied", p.Outcome)
-	require.Contains(t, p.Detail, "the store's quota, 1048576 bytes")
-	require.Zero(t, node.chunks+len(node.commits)+len(node.aborts))
 }
 
 func mustRequest(t *testing.T, method, url string, body []byte) *http.Request {
@@ -403,11 +379,9 @@ func TestRestoreWaitsForTheRequiredFeatureLevel(t *testing.T) {
 func restoresWaitForTheLevel(t *testing.T) {
 	from := openVirtualDoor(t, newSoloNode(), Config{})
 	from.node.put(t, "a", "1")
-	_, err := from.node.apply(nil, &trivetpb.Settings{Level: store.Level})
-	require.NoError(t, err)
 	file := from.do("GET", "/v1/snapshot", "").body
 
-	node := newSoloNode()
+	node := newSoloNodeAt(store.MinLevel)
 	raised := make(chan error, 1)
 	node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
 		go func() {
@@ -425,18 +399,8 @@ func restoresWaitForTheLevel(t *testing.T) {
 	require.True(t, there)
 
 	// A cluster that stays at its level, because some members support no later one.
-	old := openVirtualDoor(t, newSoloNode(), Config{})
+	old := openVirtualDoor(t, newSoloNodeAt(store.MinLevel), Config{})
 	p := old.do("PUT", "/v1/snapshot?timeout=50ms", file).requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "the cluster has level 0 until all members")
-	require.Zero(t, old.node.index, "nothing is proposed")
-}
-
-func TestRestoreFromAnotherClusterWithoutARevisionJumpReturnsAWarning(t *testing.T) {
-	from, to := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
-	from.node.put(t, "a", "1")
-	file := from.do("GET", "/v1/snapshot", "").body
-	require.Contains(t, to.do("PUT", "/v1/snapshot", file).body, `"warning":"the backup is from another cluster`)
-	own := from.do("PUT", "/v1/snapshot", file)
-	require.Equal(t, 200, own.status)
-	require.NotContains(t, own.body, "warning")
+	require.Contains(t, p.Detail, "the cluster has level 10 until all members")
+	require.EqualValues(t, 1, old.node.index, "nothing is proposed")
 }

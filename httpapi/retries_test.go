@@ -2,14 +2,13 @@ package httpapi
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi/internal/request"
 	"trivet/internal/trivetpb"
@@ -27,7 +26,7 @@ type handovers struct {
 }
 
 func newHandovers(t *testing.T, level uint64) *handovers {
-	h := &handovers{node: newSoloNode()}
+	h := &handovers{node: newSoloNodeAt(level)}
 	_, err := h.node.apply(nil, &trivetpb.Settings{Level: level, HistoryMs: 60_000, HistoryRevisions: 1000})
 	require.NoError(t, err)
 	h.door = openDoor(t, h.node, Config{})
@@ -50,8 +49,8 @@ func (h *handovers) move() (former uint64) {
 type guardedWrite struct {
 	name, path, body string
 	headers          []string
-	// anyLevel is set if a member of release 0.7 recognizes the write without its ownership guard.
-	anyLevel bool
+	// guardedAt10 is set if, at level 10, release 0.9 includes the ownership guard in the write's fingerprint.
+	guardedAt10 bool
 }
 
 const (
@@ -60,14 +59,14 @@ const (
 )
 
 var guardedWrites = []guardedWrite{
-	{"own route", "/v1/kv/n?add=N", "", []string{ownerHeader}, true},
-	{"txn", "/v1/txn", `{"then":[{"op":"add","key":"n","delta":N}],` + ownerField + `}`, nil, true},
-	{"batch of one", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, true},
-	{"batch of one, header", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, true},
-	{"batch, header", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1},{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, true},
-	{"batch", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1,` + ownerField + `},{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, false},
-	{"with a lock", "/v1/kv/n?add=N", "", []string{ownerHeader, "Trivet-Guard: l=LOCK"}, false},
-	{"lease", "/v1/leases", `{"ttl":"Nh"}`, []string{ownerHeader}, false},
+	{"own route", "/v1/kv/n?add=N", "", []string{ownerHeader}, false},
+	{"txn", "/v1/txn", `{"then":[{"op":"add","key":"n","delta":N}],` + ownerField + `}`, nil, false},
+	{"batch of one", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, false},
+	{"batch of one, header", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, false},
+	{"batch, header", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1},{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, false},
+	{"batch", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1,` + ownerField + `},{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, true},
+	{"with a lock", "/v1/kv/n?add=N", "", []string{ownerHeader, "Trivet-Guard: l=LOCK"}, true},
+	{"lease", "/v1/leases", `{"ttl":"Nh"}`, []string{ownerHeader}, true},
 }
 
 func (h *handovers) send(w guardedWrite, n int, owner uint64) response {
@@ -111,14 +110,13 @@ func eachGuardedWrite(t *testing.T, level uint64, f func(*testing.T, *handovers,
 }
 
 func TestARetryAtTheNextOwnerGetsTheOriginalResponse(t *testing.T) {
-	for _, level := range []uint64{store.LevelHandover - 1, store.Level} {
+	for _, level := range []uint64{store.MinLevel, store.Level} {
 		eachGuardedWrite(t, level, func(t *testing.T, h *handovers, w guardedWrite) {
 			first := h.send(w, 1, h.owner)
 			h.move()
 			h.move()
-			if level == store.Level || w.anyLevel { // the retry then does not depend on the history
-				require.Equal(t, 200, h.do("POST", "/v1/compact", fmt.Sprintf(`{"revision":%d}`, h.node.data.Revision())).status)
-			}
+			// The retry does not depend on the history.
+			require.Equal(t, 200, h.do("POST", "/v1/compact", fmt.Sprintf(`{"revision":%d}`, h.node.data.Revision())).status)
 			h.requireReplayOf(first, w)
 		})
 	}
@@ -133,32 +131,26 @@ func TestARetryAtTheNextOwnerAppliesAWriteThatWasFencedOff(t *testing.T) {
 	})
 }
 
-// fingerprints07 returns the fingerprints that a member of release 0.7 proposes for the first write of a request,
-// in order.
-func fingerprints07(t *testing.T, w guardedWrite, c *trivetpb.Command) [][]byte {
-	call := request.Fingerprint(&trivetpb.Command{Command: c.Command, Guards: c.Guards})
-	prints := [][]byte{call}
-	if w.path == "/v1/batch" {
-		token := c.Guards[0].Token
-		batch, p := request.Batch([]byte(strings.NewReplacer("OWNER", fmt.Sprint(token), "N", "1").Replace(w.body)))
-		require.Nil(t, p)
-		if prints = [][]byte{request.BatchFingerprint(batch.Ops), call}; len(batch.Ops) > 1 {
-			return prints[:1]
-		}
+// fingerprint09 returns the fingerprint that release 0.9 proposes at level 10 for a command of the request.
+func fingerprint09(t *testing.T, w guardedWrite, c *trivetpb.Command) []byte {
+	switch {
+	case !w.guardedAt10:
+		return c.Fingerprint
+	case w.path != "/v1/batch":
+		return request.Fingerprint(&trivetpb.Command{Command: c.Command, Guards: c.Guards})
 	}
-	if op := c.GetOp(); op != nil {
-		prints = append(prints, request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: c.Guards}}), request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
-	}
-	return prints
+	batch, p := request.Batch([]byte(strings.NewReplacer("OWNER", fmt.Sprint(c.Guards[0].Token), "N", "1").Replace(w.body)))
+	require.Nil(t, p)
+	return request.BatchFingerprint(batch.Ops)
 }
 
-func TestARetryAtTheNextOwnerFindsAWriteOfRelease07(t *testing.T) {
-	for _, level := range []uint64{store.LevelHandover - 1, store.Level} {
-		eachGuardedWrite(t, store.LevelHandover-1, func(t *testing.T, h *handovers, w guardedWrite) {
+func TestARetryAtTheNextOwnerFindsAWriteOfRelease09AtLevel10(t *testing.T) {
+	for _, level := range []uint64{store.MinLevel, store.Level} {
+		eachGuardedWrite(t, store.MinLevel, func(t *testing.T, h *handovers, w guardedWrite) {
 			h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 				for _, c := range commands {
 					if len(c.IdempotencyKey) > 0 && h.instances == 1 {
-						c.Fingerprint = fingerprints07(t, w, c)[0]
+						c.Fingerprint = fingerprint09(t, w, c)
 					}
 				}
 				return h.node.apply(commands, nil)
@@ -172,21 +164,29 @@ func TestARetryAtTheNextOwnerFindsAWriteOfRelease07(t *testing.T) {
 	}
 }
 
-func TestRelease07RecognizesTheRetryOfAWriteDuringAnUpgrade(t *testing.T) {
-	eachGuardedWrite(t, store.LevelHandover-1, func(t *testing.T, h *handovers, w guardedWrite) {
-		var sent *trivetpb.Command
-		h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-			if sent == nil {
-				sent = proto.CloneOf(commands[0])
+// Release 0.9 recognizes at every level the fingerprints that it proposes at level 11, which are these.
+func TestFingerprintsAreThoseOfRelease09AtLevel11(t *testing.T) {
+	golden := map[string]string{
+		"own route":            "376a3f1f2b3094695e5dcfcfc337d078",
+		"txn":                  "8c5b42f0fa3af7a92f6457f95ed94e4a",
+		"batch of one":         "376a3f1f2b3094695e5dcfcfc337d078",
+		"batch of one, header": "376a3f1f2b3094695e5dcfcfc337d078",
+		"batch, header":        "d6d1b817fa9fb59441b833e7b231f550",
+		"batch":                "d6d1b817fa9fb59441b833e7b231f550",
+		"with a lock":          "75448deb8e9cc02e35f49357b15a4bf5",
+		"lease":                "01de49e3b285d3f70493474a69b759b1",
+	}
+	for _, level := range []uint64{store.MinLevel, store.Level} {
+		eachGuardedWrite(t, level, func(t *testing.T, h *handovers, w guardedWrite) {
+			var sent string
+			h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+				sent = hex.EncodeToString(commands[0].Fingerprint)
+				return h.node.apply(commands, nil)
 			}
-			return h.node.apply(commands, nil)
-		}
-		h.send(w, 1, h.owner)
-		require.Contains(t, fingerprints07(t, w, sent), sent.Fingerprint)
-		sent.Guards[len(sent.Guards)-1].Token++
-		atNextOwner := slices.ContainsFunc(fingerprints07(t, w, sent), func(p []byte) bool { return slices.Equal(p, sent.Fingerprint) })
-		require.Equal(t, w.anyLevel, atNextOwner)
-	})
+			h.send(w, 1, h.owner)
+			require.Equal(t, golden[w.name], sent)
+		})
+	}
 }
 
 func TestOnlyTheOwnershipGuardMayDifferInARetry(t *testing.T) {

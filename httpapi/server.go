@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"runtime/debug"
@@ -18,33 +17,8 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
-	"trivet/raftnode"
 	"trivet/store"
 )
-
-// Node is what a Server needs of a member. *raftnode.Node implements it.
-type Node interface {
-	// Propose replicates and applies the commands, and returns a result for each. It retains no
-	// reference to them after it returns, even if ctx is done.
-	Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
-	// AwaitRead returns once Store is as fresh as requested.
-	AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
-	// Pace returns a snapshot writer that is throttled while the member is busy.
-	Pace(w io.Writer) io.Writer
-	// Store returns the local state.
-	Store() *store.Store
-	// Done is closed when the member has failed or was closed. Store no longer changes after that.
-	Done() <-chan struct{}
-	ID() string
-	ClusterID() string
-	Status() raftnode.Status
-	Cluster(ctx context.Context) (raftnode.ClusterStatus, error)
-	// Ready returns the reasons why the member cannot serve, none if it can.
-	Ready(maxLag uint64) []string
-	// Stats returns the member's metrics.
-	Stats() raftnode.Stats
-	Membership
-}
 
 // Server serves the HTTP API of one member. In-process callers can use it as an http.Handler. Serve accepts
 // connections from a listener, and also enforces the connection limits in Config. All methods are safe for
@@ -75,8 +49,6 @@ type Server struct {
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
 	leaving, draining atomic.Bool
-	// impaired calls the node's Impaired method. It returns false if the node has no such method.
-	impaired func() bool
 	// stopping is closed by Shutdown, which also ends life. Streams and waiting requests end then.
 	stopping chan struct{}
 	stopOnce sync.Once
@@ -109,13 +81,9 @@ func New(node Node, cfg Config) (*Server, error) {
 		stopping: make(chan struct{}),
 	}
 	s.writeAudit = s.audited.ForWrites(node, cfg.AuditPrefixes)
-	hasLeader := func() bool { return node.Status().Leader != "" && !s.gate.Lagging() }
+	hasLeader := func() bool { return node.Status().Leader != "" && !node.Lagging() }
 	s.progress, s.protoProgress = newProgress(textInterval, hasLeader), newProgress(cfg.ProgressInterval, hasLeader)
 	s.progress.catchesUp = true
-	s.impaired = func() bool { return false }
-	if n, ok := node.(impairedNode); ok {
-		s.impaired = n.Impaired
-	}
 	s.life, s.endLife = context.WithCancel(context.Background())
 	s.metrics = newMetrics(s)
 	resources := s.resources()
@@ -129,9 +97,7 @@ func New(node Node, cfg Config) (*Server, error) {
 // those, otherwise the error that stopped it. Several listeners can be served at the same time.
 func (s *Server) Serve(l net.Listener) error {
 	s.recording.Do(func() {
-		if node, ok := s.node.(activitySink); ok {
-			node.SetActivity(s.activity.after)
-		}
+		s.node.SetActivity(s.activity.after)
 		go s.recordActivity()
 	})
 	err := s.conns.Serve(l)

@@ -9,34 +9,20 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/adminjson"
 	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 // status serves GET /v1/status: this member's local state. It needs no quorum.
 func (s *Server) status(c *call) *trivetpb.Problem {
 	st, data := s.node.Status(), s.node.Store().Stats()
 	c.revision = data.Revision
-	var reserved *uint64
-	if data.Settings.Level >= store.LevelReserve {
-		reserved = &data.ReservedBytes
-	}
 	c.respondJSON(http.StatusOK, adminjson.Status{
 		Node: st.Node, Cluster: st.Cluster, Role: st.Role, Leader: st.Leader, Version: st.Version,
 		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
-		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: recoveredFrom(s.node), HoldLevel: st.HoldLevel,
+		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: s.node.RecoveredFrom(), HoldLevel: st.HoldLevel,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Revision: data.Revision, CompactRevision: data.CompactRevision,
-		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: reserved,
+		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: &data.ReservedBytes,
 		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: visibleHeavyUsers(s.heavyUsers(), c.caller),
 	})
-	return nil
-}
-
-// recoveredFrom returns the IDs of the clusters that this one was recovered or restored from,
-// oldest first. Most clusters have none.
-func recoveredFrom(node Node) []string {
-	if n, ok := node.(recoveredNode); ok {
-		return n.RecoveredFrom()
-	}
 	return nil
 }
 
@@ -83,14 +69,10 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	reasons, public := readiness(s.node, maxLag)
+	reasons, public := s.node.Readiness(maxLag)
 	ready := len(reasons) == 0
 	if s.cfg.RequireToken && c.caller == nil {
 		reasons = public
-	}
-	// A member that is not ready may merely be behind, so its level says nothing about the cluster's.
-	if ready && s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
-		ready, reasons = false, []string{securedTooEarly}
 	}
 	if s.connLimit.unready.Load() {
 		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], atConnLimit)
@@ -106,17 +88,3 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	c.respondJSON(status, adminjson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
 	return nil
 }
-
-// readiness returns the reasons why the node is not ready. public has the same reasons without their details,
-// for unauthenticated callers; it is nil if the node has no Readiness method.
-func readiness(node Node, maxLag uint64) (reasons, public []string) {
-	reasons = node.Ready(maxLag)
-	if n, ok := node.(readinessNode); ok && len(reasons) > 0 {
-		_, public = n.Readiness(maxLag)
-	}
-	return reasons, public
-}
-
-// securedTooEarly is why a secured member is not ready while the cluster's feature level has no tokens.
-const securedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
-	"this one was secured too early: start it without --certs until all are upgraded and the upgrade is finalized"

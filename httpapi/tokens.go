@@ -40,13 +40,6 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if token.Certificate != "" && create.TtlMs != 0 && max(token.DeadlineMs, token.CreatedMs)-token.CreatedMs != create.TtlMs {
-		// The binding does not have the requested lifetime. Below LevelRebind, the command leaves an existing
-		// binding unchanged, so report that.
-		if p := s.gate.AwaitLevel(c.begin(), store.LevelRebind, "changing the lifetime of a certificate binding"); p != nil {
-			return p
-		}
-	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
 	c.respond(http.StatusCreated, media.JSON, encode.Token(token, secret, s.node.Store().ClockMS()))
 	return nil

@@ -500,7 +500,7 @@ func TestWatchSendsProgressFramesWhetherIdleOrBusy(t *testing.T) {
 
 // The history of a key begins with the oldest revision that is retained, whichever that is.
 func TestKeyHistoryStartsAtTheOldestRetainedRevision(t *testing.T) {
-	node := newSoloNode().withPools(t)
+	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	node.put(t, "k", "1", "other", "x", "k", "2")
 	require.Equal(t, 200, d.do("DELETE", "/v1/kv/k", "").status)

@@ -263,9 +263,7 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 			if !drained || rest <= 0 {
 				return false, nil
 			}
-			if node, ok := ws.c.srv.node.(pauseNode); ok {
-				node.WatchPauses(rest)
-			}
+			ws.c.srv.node.WatchPauses(rest)
 			ready, rested = nil, time.After(rest)
 		}
 	}

@@ -100,7 +100,7 @@ func TestProtobufWatchStaysOpenWhileTheMemberHasNoLeader(t *testing.T) {
 
 func TestTextStreamsEscapeUnicodeLineSeparators(t *testing.T) {
 	const breaks = "\u0085\u2028\u2029"
-	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	d := openDoor(t, newSoloNode(), Config{})
 	key := "k" + breaks + "/" + breaks
 	for pad := range len(breaks) { // each byte of each character meets the end of a piece
 		text := strings.Repeat("x", pad) + strings.Repeat(breaks, encode.ValuePieceBytes/4)

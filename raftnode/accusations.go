@@ -206,7 +206,7 @@ func (n *Node) investigate(a *trivetpb.Accusation) (finding, probeResponse) {
 	round.hasAddress = n.hasAddress(a.Member)
 	for id, r := range n.probePeers(n.others(), peer.DialTimeout) {
 		response := probeResponse{id: id, reply: r, isCopy: n.isCopy(id, r.Incarnation, r.Starts), missing: n.missingProgress(r.Seen)}
-		_, response.fork = n.checkFork(id, termsShown(a, id, r))
+		_, response.fork = n.checkFork(id, r.Terms)
 		round.responses = append(round.responses, response)
 		if found, by := round.verdict(); found != findingOpen {
 			return found, by

@@ -17,7 +17,7 @@ type ActivitySource func(after uint64) []*trivetpb.ActivitySample
 func (n *Node) SetActivity(source ActivitySource) { n.activity.Store(&source) }
 
 // Activity returns the other members' activity after the given time, by member ID. Members that return no
-// samples are omitted, including those that are unreachable or do not support the request.
+// samples are omitted, including those that are unreachable.
 func (n *Node) Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()

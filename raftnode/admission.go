@@ -135,6 +135,10 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
 		return
 	}
+	if h.Level < minPeerLevel {
+		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.9 or later", h.From, h.Level, n.cfg.ID, minPeerLevel)
+		return
+	}
 	witness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
 	r.Seen, r.Progress = n.witness.seen(h.From), n.progress()
 	r.Starts, r.Terms = n.witness.starts, n.witness.terms()
@@ -206,13 +210,10 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 	if n.forming() {
 		fail = func(err error) { n.fail(foundCluster{err}) }
 	}
-	// Not every report of a removal is believed: a replica of release 0.5 may have elected itself, and then
-	// changed its own copy of the configuration.
-	credible := r.Admitted || k.NewestIndex == 0 || k.Votes(id, r.Incarnation)
 	switch removal := n.reportedRemoval(r); {
 	case removal != nil && n.isCopy(id, r.Incarnation, r.Starts):
 		n.dispute()
-	case removal != nil && credible:
+	case removal != nil:
 		fail(removal)
 	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && n.forming() && !r.Forming:
 		// This is not reported as a removal, because a recovered cluster's configuration has index 1, like the

@@ -212,9 +212,6 @@ func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb
 	case established:
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
-	case h.Level < raftconf.LevelIncarnations:
-		// The caller's version would bootstrap without waiting for agreement, and record no incarnations.
-		r.Refused = fmt.Sprintf("member %s is too old to bootstrap with this version: run the same version on all initial members", h.From)
 	case r.Forming:
 		r.Folders = n.bootstrapper.currentProposal()
 	default:

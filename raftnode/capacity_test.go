@@ -9,7 +9,6 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
-	"trivet/store"
 )
 
 func TestSimAutomaticQuotaFitsTheMemoryOfAQuorumOfVoters(t *testing.T) {
@@ -55,21 +54,5 @@ func TestSimFullDisksRefusePutsBeforeTheyReachTheLog(t *testing.T) {
 
 		time.Sleep(3 * capacity.Interval) // virtual
 		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")
-	})
-}
-
-func TestSimLowerMemoryLimitAppliesOnlyOnceTheUpgradeIsFinal(t *testing.T) {
-	runSim(t, 1, func(c *Config) {
-		c.HoldLevel, c.firstLevel = store.LevelCapacity, 0
-		c.Sizing = &Sizing{MemoryBytes: 256 << 20, UpgradeMemoryBytes: 1 << 30, Quota: QuotaAutomatic}
-	}, func(s *sim) {
-		n := s.leader()
-		quotaMiB := func() uint64 {
-			time.Sleep(5 * time.Second) // virtual
-			return n.store.Stats().Settings.Quota() >> 20
-		}
-		require.EqualValues(s.t, 224, quotaMiB())
-		require.NoError(s.t, n.FinalizeUpgrade(s.t.Context()))
-		require.EqualValues(s.t, 32, quotaMiB())
 	})
 }

@@ -88,11 +88,8 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 }
 
 // unixMS returns the wall-clock time that a majority of voters has reached, which decides expires_at and
-// run_at. It returns 0 if that time is unknown, or if the feature level is below store.LevelDated.
+// run_at. It returns 0 if that time is unknown.
 func (n *Node) unixMS() uint64 {
-	if n.level.Load() < store.LevelDated {
-		return 0
-	}
 	return min(n.clocks.Majority(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock()), store.MaxUnixMS)
 }
 

@@ -12,6 +12,7 @@ import (
 	"trivet/internal/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
+	"trivet/store"
 )
 
 // cloneAll clones all members. It runs the given clones on a network of their own, and stops them again.
@@ -122,7 +123,7 @@ func (s *sim) forgetProgress() {
 
 // accuseAs makes a handshake with the given evidence, in the name of a member.
 func accuseAs(n *Node, from *simMember, change func(*trivetpb.Hello)) {
-	h := &trivetpb.Hello{From: from.id, Incarnation: from.disk.incarnation, ClusterId: n.ClusterID(), JoinedAt: 1, ConfigIndex: 1}
+	h := &trivetpb.Hello{From: from.id, Incarnation: from.disk.incarnation, ClusterId: n.ClusterID(), JoinedAt: 1, ConfigIndex: 1, Level: store.Level}
 	change(h)
 	peerAdmission{n}.Admit(h, new(trivetpb.HelloReply))
 }

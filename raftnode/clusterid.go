@@ -29,11 +29,6 @@ func originOf(peers []Peer, token string) string {
 
 // bootstrapID returns the ID of the cluster that is bootstrapped with the given incarnations.
 func bootstrapID(origin string, incarnations map[string]string) string {
-	for _, incarnation := range incarnations {
-		if len(incarnation) != 2*incarnationBytes {
-			return origin // a member of an earlier release accepts only the origin as the cluster ID
-		}
-	}
 	return deriveID(origin, "trivet bootstrap 1\n", incarnations)
 }
 

@@ -71,7 +71,8 @@ type Config struct {
 	Replica bool
 
 	// HoldLevel, if not 0, keeps the cluster's feature level from rising above it automatically, so that
-	// an upgrade can be rolled back. Node.FinalizeUpgrade overrides it. It never lowers the level.
+	// an upgrade can be rolled back. Node.FinalizeUpgrade overrides it. It never lowers the level. A
+	// value below store.MinLevel counts as that level.
 	HoldLevel uint64
 
 	// Timing sets the Raft timeouts. Default TimingLAN.
@@ -132,8 +133,8 @@ type Config struct {
 	space func() (free, size uint64)
 	// knownLevel, if set, simulates a version that supports this feature level.
 	knownLevel *uint64
-	// firstLevel is a feature level that a new cluster gets with its first term-start entry, so that no later
-	// entry has to raise it.
+	// firstLevel, if not 0, replaces store.MinLevel in term-start entries. A higher level saves the entry that
+	// would raise it, and a lower one simulates a leader of the previous release.
 	firstLevel uint64
 }
 

@@ -305,8 +305,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	return &made, true, d.setIdentity(&made)
 }
 
-// incarnationBytes is the number of random bytes in an incarnation. Releases that do not derive cluster IDs
-// from incarnations used 8, which is how bootstrapID recognizes them.
+// incarnationBytes is the number of random bytes in an incarnation.
 const incarnationBytes = 10
 
 // newIncarnation returns a random ID for a data directory.

@@ -243,7 +243,7 @@ func TestSnapshotTransferThatCannotFitIsRefusedUnread(t *testing.T) {
 // onSpoolingDisk returns a member that spools every staged file.
 func onSpoolingDisk(t *testing.T) smallDisk {
 	d := onSmallDiskWith(t, nil, func(c *Config) { withLargeStates(c, func(*loadFaults) {}) })
-	require.Eventually(t, func() bool { return d.store.Level() >= store.LevelOneState }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return d.store.Level() >= store.MinLevel }, time.Minute, time.Millisecond)
 	return d
 }
 

@@ -126,30 +126,24 @@ func (s *sim) awaitVoter(id string, n *Node) {
 	s.t.Fatalf("%s is no voter in 50 seconds", id)
 }
 
-// An upgraded cluster records incarnations once all members support them, each at its own request. A wiped
-// member is refused before and after.
+// bootstrapWithoutIncarnations gives all initial members the directory of a cluster that predates incarnations, and
+// starts those that are named.
+func (s *sim) bootstrapWithoutIncarnations(start ...string) {
+	for _, id := range s.first {
+		s.wipe(id)
+		s.members[id].disk.formed = true
+	}
+	for _, id := range start {
+		s.start(id)
+	}
+}
+
+// If the stored configuration has no incarnations, each member has its own recorded. A wiped member is then refused.
 func TestSimIncarnationsAreRecordedAfterAnUpgrade(t *testing.T) {
 	longtest.Skip(t)
-	simVersions(t, 3, 4, func(s *sim, knows func(string, uint64)) {
-		for _, id := range s.first {
-			s.wipe(id)
-			s.members[id].disk.formed = true // as that version left it
-			knows(id, 0)
-		}
-		knows("n4", 0)
-		for _, id := range s.first {
-			s.start(id)
-		}
-		s.leader()
-		s.requireLevel(0)
+	runSimWith(t, 3, 1, nil, func(s *sim) {
+		s.bootstrapWithoutIncarnations(s.first...)
 		s.join("n4", s.leader(), true)
-		require.Empty(t, raftconf.IncarnationsOf(s.leader().configuration()))
-		for _, id := range s.ids {
-			s.requireLevel(0)
-			require.Empty(t, raftconf.IncarnationsOf(s.leader().configuration()))
-			knows(id, raftconf.LevelIncarnations)
-		}
-		s.awaitLevel(s.leader(), raftconf.LevelIncarnations)
 		s.awaitIncarnations(4)
 		s.requireIncarnations(s.leader().configuration())
 		s.awaitRole("n4", "replica")
@@ -167,19 +161,13 @@ func TestSimIncarnationsAreRecordedAfterAnUpgrade(t *testing.T) {
 	})
 }
 
-// Before incarnations are recorded, a wiped voter takes no part, whether it bootstraps or joins.
+// Before its incarnation is recorded, a wiped voter takes no part, whether it bootstraps or joins.
 func TestSimWipedVoterIsRefusedWithoutRecordedIncarnations(t *testing.T) {
-	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
-		for i, id := range s.first {
-			s.wipe(id)
-			s.members[id].disk.formed = true
-			knows(id, uint64(min(i, 1))) // n1 keeps the level down
-		}
-		for _, id := range s.first {
-			s.start(id)
-		}
+	runSim(t, 3, nil, func(s *sim) {
+		s.bootstrapWithoutIncarnations("n1", "n2")
 		s.leader()
-		s.requireLevel(0)
+		time.Sleep(time.Second) // virtual
+		require.Len(t, raftconf.IncarnationsOf(s.leader().configuration()), 2)
 		s.wipe("n3")
 		require.ErrorIs(t, s.awaitFailure(s.start("n3")), errDataDirRejected)
 		s.crash("n3")
@@ -190,7 +178,6 @@ func TestSimWipedVoterIsRefusedWithoutRecordedIncarnations(t *testing.T) {
 		require.NoError(t, err)
 		s.join("n3", s.leader(), false)
 		s.awaitRole("n3", "voter")
-		knows("n1", 1)
 		s.awaitIncarnations(3)
 		s.converge()
 	})

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -26,10 +27,13 @@ import (
 //
 // A member with Config.HoldLevel reports that level instead, so a leader of any version respects the hold. Only
 // FinalizeUpgrade overrides it.
+//
+// Neither holds nor absent members keep the level below store.MinLevel: every term-start entry sets at least that
+// level, so a leader never serves at a lower one. A follower can still see a lower level, while it replays an old
+// log or follows a leader of the previous release. It then replicates and votes, but is not ready.
 
-// levelRemovals is the first level at which every member records a removal before making it
-// (memberchange.go).
-const levelRemovals = 4
+// minPeerLevel is the feature level that a caller must support to be admitted. It is that of the previous release.
+const minPeerLevel = 11
 
 const (
 	levelEvery = time.Second
@@ -41,6 +45,7 @@ const (
 // runLevelUpgrades raises the feature level whenever this member leads and all members allow it. It runs until
 // the member stops.
 func (n *Node) runLevelUpgrades() {
+	n.warnOfLowHold()
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
 	said := ""
@@ -87,8 +92,8 @@ func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHol
 		if r == nil {
 			return 0, fmt.Sprintf("member %s is not responding", id)
 		}
-		if supported := max(r.Level, r.SupportedLevel); supported < level {
-			level, why = supported, fmt.Sprintf("member %s (version %.100s) supports level %d", id, r.Version, supported)
+		if r.SupportedLevel < level {
+			level, why = r.SupportedLevel, fmt.Sprintf("member %s (version %.100s) supports level %d", id, r.Version, r.SupportedLevel)
 		}
 		if r.Level < level && !ignoreHolds {
 			level, why = r.Level, fmt.Sprintf("member %s holds level %d until trivet cluster finalize", id, r.Level)
@@ -102,7 +107,27 @@ func (n *Node) automaticLevel() uint64 {
 	if n.cfg.HoldLevel == 0 {
 		return n.store.KnownLevel()
 	}
-	return min(n.cfg.HoldLevel, n.store.KnownLevel())
+	return min(max(n.cfg.HoldLevel, n.termStartLevel()), n.store.KnownLevel())
+}
+
+// termStartLevel returns the level that this member's term-start entries set, unless the state's is higher.
+func (n *Node) termStartLevel() uint64 { return cmp.Or(n.cfg.firstLevel, store.MinLevel) }
+
+// warnOfLowHold logs that Config.HoldLevel cannot be honored, if that is so.
+func (n *Node) warnOfLowHold() {
+	if hold := n.cfg.HoldLevel; hold != 0 && hold < n.termStartLevel() {
+		n.log.Warn("the hold is below the lowest feature level of this version, so this member holds that level instead",
+			"hold_level", hold, "lowest_level", n.termStartLevel())
+	}
+}
+
+// logTermStartRaise logs that this member's term-start entry has raised the level of an existing cluster, if it
+// has. before is the level before that entry, which is 0 in a new cluster.
+func (n *Node) logTermStartRaise(before uint64) {
+	if now := n.store.Level(); before != 0 && before < now {
+		n.log.Warn("raised the cluster's feature level to the lowest of this version, regardless of holds; this cannot be undone",
+			"cluster_level", now, "before", before)
+	}
 }
 
 // FinalizeUpgrade raises the cluster's feature level to the highest that this member supports, regardless of
@@ -112,7 +137,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil || n.store.Level() >= n.store.KnownLevel() {
 		return err
 	}
-	if p := n.checkUpgraded(ctx); p != nil { // the leader itself may be too old to understand the request
+	if p := n.checkUpgraded(ctx); p != nil { // the leader checks only for its own highest level, which may be lower
 		return p
 	}
 	_, err := n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_FINALIZE})
@@ -154,9 +179,7 @@ func (n *Node) finalizeAsLeader(ctx context.Context) *trivetpb.Problem {
 func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	settings := n.cfg.settings()
 	settings.Level = level
-	if level >= store.LevelCapacity {
-		settings.Capacity = n.capacity.Measure().Proto()
-	}
+	settings.Capacity = n.capacity.Measure().Proto()
 	return n.proposeSettings(lead, settings)
 }
 

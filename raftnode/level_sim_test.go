@@ -2,6 +2,8 @@ package raftnode
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -152,13 +154,6 @@ func TestSimFeatureLevelIsTheLowestThatAnyVoterOrReplicaSupports(t *testing.T) {
 	})
 }
 
-// The status of a version that predates feature levels decodes as level 0.
-func TestSimVersionWithoutFeatureLevelsReportsLevelZero(t *testing.T) {
-	var r trivetpb.MemberReply
-	require.NoError(t, r.UnmarshalVT([]byte{0x12, 3, 'd', 'e', 'v'}))
-	require.Zero(t, r.Level)
-}
-
 // One member's hold keeps the level, whoever leads, until the upgrade is finalized.
 func TestSimHeldFeatureLevelRisesOnlyWhenTheUpgradeIsFinalized(t *testing.T) {
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
@@ -192,5 +187,97 @@ func TestSimHeldFeatureLevelRisesOnlyWhenTheUpgradeIsFinalized(t *testing.T) {
 		knows("n1", next) // a restart with the hold still set
 		s.requireLevel(next)
 		require.Zero(s.t, s.node("n1").Status().HoldLevel)
+	})
+}
+
+// heldBelowMinLevel simulates a member of the previous release that holds a level below store.MinLevel.
+func heldBelowMinLevel(c *Config) { c.firstLevel, c.HoldLevel = store.MinLevel-1, store.MinLevel-1 }
+
+// upgradeKeepingTheHold restarts a member of heldBelowMinLevel with this version, and returns its log.
+func (s *sim) upgradeKeepingTheHold(id string) *levelLog {
+	log, before := new(levelLog), s.change
+	s.change = func(c *Config) {
+		if before(c); c.ID == id {
+			c.firstLevel, c.Logger = 0, slog.New(slog.NewTextHandler(log, nil))
+		}
+	}
+	s.crash(id)
+	s.start(id)
+	return log
+}
+
+// levelLog is a log that is read while it is written.
+type levelLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *levelLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *levelLog) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), text)
+}
+
+func TestSimFollowerBelowMinLevelReplicatesButIsNotReadyUntilFinalized(t *testing.T) {
+	runSim(t, 3, heldBelowMinLevel, func(s *sim) {
+		s.converge()
+		id := s.followers()[0].ID()
+		log := s.upgradeKeepingTheHold(id)
+		require.Nil(s.t, simPut(s.leader(), "k", "v", time.Second))
+		time.Sleep(5 * time.Second) // virtual
+		n := s.node(id)
+		require.Equal(s.t, s.leader().store.Revision(), n.store.Revision())
+		require.Contains(s.t, strings.Join(n.Ready(0), "; "), "trivet cluster finalize")
+		require.EqualValues(s.t, store.MinLevel, n.Status().HoldLevel)
+		require.Equal(s.t, 1, log.count("the hold is below the lowest feature level"))
+
+		require.NoError(s.t, n.FinalizeUpgrade(s.t.Context()))
+		s.awaitLevel(n, store.Level)
+		require.Empty(s.t, n.Ready(0))
+		require.Zero(s.t, log.count("cannot be undone"))
+	})
+}
+
+func TestSimLeaderRaisesTheLevelToMinLevelDespiteHoldsAndAbsentMembers(t *testing.T) {
+	runSim(t, 3, heldBelowMinLevel, func(s *sim) {
+		s.converge()
+		require.Nil(s.t, simPut(s.leader(), "k", "v", time.Second))
+		s.crash("n3")
+		logs := []*levelLog{s.upgradeKeepingTheHold("n1"), s.upgradeKeepingTheHold("n2")}
+		s.awaitLevel(s.leader(), store.MinLevel)
+		s.start("n3")
+		s.requireLevel(store.MinLevel)
+		require.Equal(s.t, 1, logs[0].count("cannot be undone")+logs[1].count("cannot be undone"))
+	})
+}
+
+func TestSimNewClusterStartsAtMinLevelWithoutAWarning(t *testing.T) {
+	log := new(levelLog)
+	runSim(t, 1, func(c *Config) {
+		c.firstLevel, c.HoldLevel, c.Logger = 0, store.MinLevel, slog.New(slog.NewTextHandler(log, nil))
+	}, func(s *sim) {
+		s.awaitLevel(s.leader(), store.MinLevel)
+		require.Zero(s.t, log.count("level=WARN"))
+	})
+}
+
+func TestSimCallerOfAnUnsupportedReleaseIsRefused(t *testing.T) {
+	simVersions(t, 3, 3, func(s *sim, _ func(string, uint64)) {
+		s.converge()
+		refusal := func(level uint64) string {
+			h, r := &trivetpb.Hello{From: "n2"}, new(trivetpb.HelloReply)
+			peerAdmission{s.node("n2")}.Introduce("n1", h)
+			h.Level = level
+			peerAdmission{s.node("n1")}.Admit(h, r)
+			return r.Refused
+		}
+		require.Empty(s.t, refusal(minPeerLevel))
+		require.Contains(s.t, refusal(minPeerLevel-1), "upgrade it")
 	})
 }

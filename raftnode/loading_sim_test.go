@@ -296,7 +296,7 @@ func (r *search) whileDropped(f *loadFaults) {
 		return
 	}
 	name := "crash"
-	if r.logStore == "" && r.level >= store.LevelOneState { // both snapshots and spools can be made unreadable
+	if r.logStore == "" { // both snapshots and spools can be made unreadable
 		name = oneOf(r.rnd, name, "read error")
 	}
 	r.t.Logf("%s on %s between the drop and the load", name, id)

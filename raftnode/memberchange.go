@@ -165,17 +165,7 @@ func (n *Node) planChange(req *trivetpb.MembershipRequest, conf raft.Configurati
 		}
 		pin = key
 	}
-	recordsIncarnations := n.store.Level() >= raftconf.LevelIncarnations
-	address := func(incarnation string) raft.ServerAddress {
-		pin := pin
-		if !recordsIncarnations {
-			incarnation = ""
-		}
-		if n.store.Level() < raftconf.LevelKeys {
-			pin = ""
-		}
-		return raftconf.ServerAddress(req.Peer, incarnation, pin)
-	}
+	address := func(incarnation string) raft.ServerAddress { return raftconf.ServerAddress(req.Peer, incarnation, pin) }
 	if req.Change == trivetpb.MembershipRequest_ADD || req.Change == trivetpb.MembershipRequest_MOVE {
 		for _, other := range conf.Servers {
 			if other.ID != id && raftconf.PeerOf(other) == req.Peer {
@@ -190,7 +180,7 @@ func (n *Node) planChange(req *trivetpb.MembershipRequest, conf raft.Configurati
 			return r.AddVoter(id, s.Address, prev, timeout)
 		},
 	}
-	if recordsIncarnations && incarnation == "" {
+	if incarnation == "" {
 		promote.do = nil
 	}
 	left := without(raftconf.Voters(conf), req.Id)
@@ -209,7 +199,7 @@ func (n *Node) planChange(req *trivetpb.MembershipRequest, conf raft.Configurati
 			return nil, conflict("member %s %v: remove it and add it again", req.Id, errDataDirChanged)
 		case listed && votes && !req.Voter:
 			return nil, conflict("member %s is a voter: demote it, or remove it first", req.Id)
-		case listed && recordsIncarnations && incarnation == "" && req.Incarnation != "":
+		case listed && incarnation == "" && req.Incarnation != "":
 			return moveStep(s, address(req.Incarnation)), nil
 		case listed && !votes && req.Voter:
 			return promote, nil
@@ -335,8 +325,8 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 // which. So the leader records each removal in the log before making it. A record of a removal that then failed
 // is harmless, because records are consulted only for IDs that are not members.
 //
-// The record is the cached result of a no-op command that all versions support. Like any cached result, it
-// lasts store.IdempotencyMS, is replaced by a restore, and is not stored if the cache is full.
+// The record is the cached result of a no-op command. Like any cached result, it lasts
+// store.IdempotencyMS, is replaced by a restore, and is not stored if the cache is full.
 
 // removalKey returns the prefix of the idempotency keys that record a member's removals. Clients' keys cannot
 // collide with it, because they contain only visible characters (docs/reference/http-retries.md).
@@ -374,9 +364,6 @@ func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id
 // neverRemoved reports whether there is no record of a removal of id, which is not a member. It returns false
 // if this member cannot tell.
 func (n *Node) neverRemoved(ctx context.Context, id string) bool {
-	if n.store.Level() < levelRemovals {
-		return false
-	}
 	// A deposed leader may have missed both the member and its removal.
 	if _, err := n.reads.ConfirmLeadership(ctx); err != nil || n.store.Loading() {
 		return false

@@ -23,8 +23,7 @@ type moveProbe struct {
 }
 
 // checkMove returns an error if the caller is a clone, that is, if another process with its incarnation
-// responds at its configured address. It may block for memberTimeout. Callers of release 0.6 and earlier do not
-// identify their process, and always pass.
+// responds at its configured address. It may block for memberTimeout.
 func (n *Node) checkMove(h *trivetpb.Hello) error {
 	if len(h.Starts) == 0 || n.port.Announced(h.From) == h.Address {
 		return nil

@@ -65,7 +65,6 @@ type Node struct {
 	health       *health.Judge
 	clocks       wallclock.Clocks
 	startCommit  atomic.Uint64 // the first commit index learned since the start; see firstCommit
-	level        atomic.Uint64 // a copy of store.Level, read without the store's lock
 	impaired     atomic.Bool
 	contacts     contacts
 	loops        loopWatch

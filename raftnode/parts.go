@@ -59,7 +59,6 @@ func (m member) LeaderID() string                  { return m.n.leaderID() }
 func (m member) Configuration() raft.Configuration { return m.n.configuration() }
 func (m member) Leading() *groupcommit.Leadership  { return m.n.proposer.Leading() }
 func (m member) AppliedIndex() uint64              { return m.n.store.Index() }
-func (m member) Level() uint64                     { return m.n.level.Load() }
 func (m member) UnixMS() uint64                    { return m.n.unixMS() }
 func (m member) Resources() *trivetpb.Resources    { return m.n.resources() }
 

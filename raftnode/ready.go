@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"trivet/raftnode/internal/health"
+	"trivet/store"
 )
 
 // defaultMaxLag is how many committed entries a ready member may have left to apply, if the caller of Ready
@@ -101,6 +102,8 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 		add(fmt.Sprintf("catching up after a start: %d committed entries are not applied yet", lag), "")
 	case !n.confs.Admitted():
 		add("catching up after joining", "")
+	case n.store.Level() < store.MinLevel:
+		add(fmt.Sprintf("the cluster's feature level is %d, and this version needs %d: if it does not rise, start all members and run trivet cluster finalize", n.store.Level(), store.MinLevel), "")
 	case behind != nil && slow == nil && maxLag <= defaultMaxLag:
 		add("the member is behind", ": "+behind.String())
 	}

@@ -39,9 +39,9 @@ func (n *Node) reconcile() {
 		case n.configuredAddress() != n.advertise,
 			// The member's configuration entry has no incarnation yet. Only a data directory that has applied
 			// its own admission may record its incarnation there.
-			listed && raftconf.IncarnationOf(s) == "" && n.store.Level() >= raftconf.LevelIncarnations && !n.storage.awaitsConfiguration.Load(),
-			// The member has just got a certificate, or the cluster has just reached the level that pins keys.
-			listed && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.awaitsConfiguration.Load():
+			listed && raftconf.IncarnationOf(s) == "" && !n.storage.awaitsConfiguration.Load(),
+			// The member has a certificate, but its key is not pinned yet.
+			listed && raftconf.PinOf(s) == "" && key != "" && !n.storage.awaitsConfiguration.Load():
 			req = &trivetpb.MembershipRequest{
 				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.incarnation, Key: n.cfg.PeerTLS.keyBytes(),
 			}

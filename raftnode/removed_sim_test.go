@@ -21,9 +21,6 @@ import (
 func TestSimRemovalDistinguishesUnknownFromRemovedIDs(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 4, nil, func(s *sim) {
-		for s.leader().store.Level() < levelRemovals {
-			time.Sleep(levelEvery) // virtual
-		}
 		const gone = "n4"
 		remove := func(id string) MemberChange {
 			t.Helper()

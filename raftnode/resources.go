@@ -1,12 +1,10 @@
 package raftnode
 
 import (
-	"cmp"
 	"runtime/metrics"
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/diskguard"
-	"trivet/store"
 )
 
 // Sizing configures the limits that follow memory and disk space; see docs/sizing.md. The leader's
@@ -23,10 +21,6 @@ type Sizing struct {
 	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
 	// limit; 0 if unknown. It limits restores.
 	MaxMemoryBytes uint64
-	// UpgradeMemoryBytes, if not 0, is reported instead of MemoryBytes while the feature level is below 8. The
-	// caller should compute it as the releases of those levels did, ignoring the memory limits that they did
-	// not read, so that an upgrade lowers no quota before it is finalized.
-	UpgradeMemoryBytes uint64
 }
 
 // QuotaMode selects how the quota is chosen.
@@ -47,8 +41,7 @@ func (n *Node) Upgraded() bool { return !n.storage.sized }
 
 // Resources describes a member's memory and disk. 0 means unknown.
 type Resources struct {
-	// MemoryBytes is the memory that the Go runtime holds. MemoryLimitBytes is Sizing.MemoryBytes or, below
-	// feature level 8, Sizing.UpgradeMemoryBytes if that is set.
+	// MemoryBytes is the memory that the Go runtime holds. MemoryLimitBytes is Sizing.MemoryBytes.
 	MemoryBytes, MemoryLimitBytes uint64
 	// DiskFreeBytes and DiskSizeBytes describe the data directory's file system.
 	DiskFreeBytes, DiskSizeBytes uint64
@@ -72,12 +65,9 @@ func (n *Node) resources() *trivetpb.Resources {
 	}
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
-	d, limit := n.disk.Budget(), n.memoryLimit()
-	if n.level.Load() < store.LevelDated { // an older leader may derive the quota from the smallest voter
-		limit = cmp.Or(n.cfg.Sizing.UpgradeMemoryBytes, limit)
-	}
+	d := n.disk.Budget()
 	return &trivetpb.Resources{
-		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: limit, MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
+		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(), MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
 		DiskFreeBytes: d.FreeBytes, DiskSizeBytes: d.SizeBytes, DiskRoomBytes: d.RoomBytes, DiskFull: d.State == diskguard.Full, DiskSpareBytes: d.RestoreBytes, DiskStalled: stalled,
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {
-	const held = store.LevelLineage - 1
+	const held = store.MinLevel
 	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
 		n := s.leader()
 		s.awaitLevel(n, held)
@@ -42,7 +42,7 @@ func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testi
 }
 
 func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *testing.T) {
-	const held = store.LevelLineage - 1
+	const held = store.MinLevel
 	dir := &dataDir{path: t.TempDir()}
 	joiner, _, err := dir.claim(&Config{ID: "n2", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }})
 	require.NoError(t, err)

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/raftconf"
-	"trivet/store"
 )
 
 // A burst is a few faults that are milliseconds apart, on any number of members. Then all are repaired, and every member must
@@ -56,12 +55,8 @@ func (r *search) runBursts() {
 	// Watches and further writes spread the commit index, which hides some bugs, so half of the seeds run without them.
 	if r.seed%2 == 0 {
 		r.background.Go(func() { r.watchKeys(ctx) })
-		if r.level >= store.LevelPools {
-			r.background.Go(func() { r.changeOwners(ctx) })
-		}
-		if r.level >= store.LevelData {
-			r.background.Go(func() { r.indexDocuments(ctx) })
-		}
+		r.background.Go(func() { r.changeOwners(ctx) })
+		r.background.Go(func() { r.indexDocuments(ctx) })
 	}
 
 	// Half of the seeds use a few kinds of fault, which makes each combination of those likely.

@@ -172,7 +172,7 @@ func (r *search) buildIndex(ctx context.Context) {
 	_, err := via.Propose(ctx, documents)
 	require.NoError(r.t, err)
 	r.begin(via.ID(), oneOf(r.rnd, r.commits(8), r.commits(100)))
-	propose(ctx, via, &trivetpb.IndexSpec{Name: "rows", Prefix: []byte("row/"), Strict: via.store.Level() >= store.LevelMeter, Fields: []*trivetpb.IndexField{{Field: "/n", Type: trivetpb.IndexField_DECIMAL}}})
+	propose(ctx, via, &trivetpb.IndexSpec{Name: "rows", Prefix: []byte("row/"), Strict: true, Fields: []*trivetpb.IndexField{{Field: "/n", Type: trivetpb.IndexField_DECIMAL}}})
 }
 
 func (r *search) secure(ctx context.Context) {

@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"io"
 	"math/big"
 	"net"
 	"net/url"
@@ -169,7 +168,7 @@ func (s *sim) awaitKeys() {
 		conf, _, _ := s.leader().confs.Now()
 		for _, n := range s.up() {
 			server, there := raftconf.ServerOf(conf, n.ID())
-			missing = missing || there && n.cfg.PeerTLS != nil && n.Err() == nil && n.store.Level() >= raftconf.LevelKeys && raftconf.PinOf(server) != n.cfg.PeerTLS.key()
+			missing = missing || there && n.cfg.PeerTLS != nil && n.Err() == nil && raftconf.PinOf(server) != n.cfg.PeerTLS.key()
 		}
 		if !missing {
 			return
@@ -242,7 +241,7 @@ func (l liar) Distrusts(peer.Conn) string                  { return "" }
 func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) {}
 func (l liar) StillAuthorized(peer.Conn) bool              { return true }
 func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) error {
-	h.Incarnation, h.ConfigIndex = l.incarnation, l.claim
+	h.Incarnation, h.ConfigIndex, h.Level = l.incarnation, l.claim, store.Level
 	return func(*trivetpb.HelloReply) error { return nil }
 }
 
@@ -448,49 +447,10 @@ func TestSimPeerWithTheCAKeySignsCertificatesOnlyOverTLS(t *testing.T) {
 	})
 }
 
-// earlierListener imitates a version without TLS, which closes a connection that does not begin with its own
-// handshake.
-type earlierListener struct{ net.Listener }
-
-func (l earlierListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return &earlierConn{Conn: c}, nil
-}
-
-type earlierConn struct {
-	net.Conn
-	begun atomic.Bool
-}
-
-func (c *earlierConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if n > 0 && !c.begun.Swap(true) && b[0] == 0x16 {
-		c.Close()
-		return 0, io.EOF
-	}
-	return n, err
-}
-
-// A running cluster is secured one member at a time, beside members of an earlier version. No write fails, and
-// in the end TLS is required.
+// A running cluster is secured one member at a time. No write fails, and in the end TLS is required.
 func TestSimClusterIsSecuredMemberByMember(t *testing.T) {
 	longtest.Skip(t)
-	var mu sync.Mutex
-	earlier := map[string]bool{"n1": true, "n2": true, "n3": true}
-	level := uint64(raftconf.LevelKeys - 1)
-	versions := func(c *Config) {
-		c.firstLevel = level
-		mu.Lock()
-		defer mu.Unlock()
-		if earlier[c.ID] {
-			c.knownLevel = &level
-			c.PeerListener = earlierListener{c.PeerListener}
-		}
-	}
-	runSecuredSim(t, 3, 0, false, versions, func(s *securedSim) {
+	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
 		s.converge()
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -521,22 +481,10 @@ func TestSimClusterIsSecuredMemberByMember(t *testing.T) {
 			restarting.Store("")
 			time.Sleep(3 * time.Second) // virtual
 		}
-		upgrade := func(id string) {
-			mu.Lock()
-			earlier[id] = false
-			mu.Unlock()
-		}
-		upgrade("n1")
 		s.use("n1", s.certs.of("n1"))
 		restart("n1")
-		upgrade("n2")
 		s.use("n2", s.certs.of("n2"))
 		restart("n2")
-		require.Equal(t, level, s.leader().store.Level())
-		s.awaitPins(0)
-		require.NoError(t, s.call("n1", "n3", nil, liar{s.members["n3"].disk.incarnation, 1}))
-		upgrade("n3")
-		restart("n3") // without a certificate yet
 		s.awaitPins(2)
 		require.NoError(t, s.call("n1", "n3", nil, liar{s.members["n3"].disk.incarnation, 1}))
 		require.ErrorContains(t, s.call("n1", "n2", nil, liar{s.members["n2"].disk.incarnation, 1}),

@@ -25,7 +25,6 @@ import (
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
-	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
 )
 
@@ -482,9 +481,8 @@ func (s *sim) converge() {
 		require.Equal(s.t, a.Hash, b.Hash, "at entries %d and %d", a.Index, b.Index)
 		require.Equal(s.t, a.Revision, b.Revision)
 		require.Zero(s.t, n.Stats().HashMismatches, "a false alarm")
-		if conf, _, _ := n.confs.Now(); n.store.Level() >= raftconf.LevelIncarnations {
-			s.requireIncarnations(conf)
-		}
+		conf, _, _ := n.confs.Now()
+		s.requireIncarnations(conf)
 	}
 }
 

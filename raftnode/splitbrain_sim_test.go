@@ -88,10 +88,9 @@ func TestSimDuplicateClustersReportEachOther(t *testing.T) {
 	}
 }
 
-func TestClusterIDIgnoresIncarnationsIfAnInitialMemberRunsAnEarlierRelease(t *testing.T) {
+func TestOriginOfAClusterNeverChanges(t *testing.T) {
 	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
 	require.Equal(t, "8e86d9936b0ac069", origin)
-	require.Equal(t, origin, bootstrapID(origin, map[string]string{"n1": newIncarnation(), "n2": "0123456789abcdef"}))
 }
 
 // A recovered cluster has the same origin, and its configuration has the index of the initial one.

@@ -56,10 +56,6 @@ type Stats struct {
 	// the commands that other members forwarded to this one. Retried counts the commands, local or received,
 	// that were requeued for another attempt.
 	Forwards, Forwarded, Received, Retried uint64
-	// Held is always 0. It is kept for compatibility.
-	Held uint64
-	// Crowded is always false. It is kept for compatibility.
-	Crowded bool
 	// EntryCommands and EntryBytes describe the log entries that this member proposed as leader.
 	EntryCommands, EntryBytes Histogram
 

@@ -28,7 +28,7 @@ type Status struct {
 	Failed        string // why the member took itself out of service, if it did
 	// Twins describes other running clusters with the same initial members; empty if none is known.
 	Twins string
-	// HoldLevel is Config.HoldLevel while that holds back an upgrade, and otherwise 0.
+	// HoldLevel is the level at which Config.HoldLevel holds back an upgrade, or 0 if it does not.
 	HoldLevel uint64
 }
 
@@ -52,7 +52,7 @@ func (n *Node) Status() Status {
 		st.Failed = err.Error()
 	}
 	if max(n.store.Level(), n.automaticLevel()) < n.store.KnownLevel() {
-		st.HoldLevel = n.cfg.HoldLevel
+		st.HoldLevel = n.automaticLevel()
 	}
 	return st
 }

@@ -24,11 +24,6 @@ const (
 	// maxLargeSteps is the number of consecutive large steps after which a step of minStepWork is forced,
 	// because only a small step reveals the commit latency.
 	maxLargeSteps = 7
-
-	// Below store.LevelMeter, only index builds are paced, by keys and with pauses.
-	latencyPerKey = 30 * time.Microsecond
-	minBuildKeys  = 32
-	maxBuildPause = 10 * time.Millisecond
 )
 
 // stepCost is how long a step took to apply, and its work.
@@ -39,8 +34,7 @@ type stepCost struct {
 
 // stepPace sizes the steps of background work. It belongs to runClock.
 type stepPace struct {
-	index   uint64 // expected log index of the last step: the applied index when it was proposed, plus 1
-	latency time.Duration
+	index uint64 // expected log index of the last step: the applied index when it was proposed, plus 1
 	// commit estimates a step's commit latency: its total latency, without the time to apply it or to wait for
 	// the previous step.
 	commit time.Duration
@@ -62,8 +56,7 @@ func (p *stepPace) work() uint32 {
 // measure updates the estimates after a step that requested the given units of work. cost is nil if the step
 // was not applied.
 func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
-	// The estimate rises slowly, so that one slow commit does not cause a large step.
-	if p.latency = min(latency, p.latency+p.latency/8+time.Millisecond/2); cost == nil {
+	if cost == nil {
 		return
 	}
 	// Followers that are short of CPU acknowledge a step only after applying the previous one. If that wait
@@ -94,18 +87,10 @@ func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 		pace.busyUntil = time.Now().Add(stepQuiet)
 	}
 	expire := &trivetpb.Expire{}
-	command := &trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: expire}}
-	switch level := n.store.Level(); {
-	case !first && !time.Now().Before(pace.busyUntil):
-	case level >= store.LevelMeter:
+	if first || time.Now().Before(pace.busyUntil) {
 		expire.Work = pace.work()
-	case n.store.Building():
-		expire.BuildKeys = uint32(max(pace.latency/latencyPerKey, minBuildKeys))
-		if needed, _ := store.LevelOf(command); needed > level {
-			expire.BuildKeys = 0
-		}
-		time.Sleep(min(pace.latency, maxBuildPause))
 	}
+	command := &trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: expire}}
 	encoded, _ := command.MarshalVT() // cannot fail
 	start, before := time.Now(), n.store.Index()
 	proposed := n.awaitProposed(n.proposer.ProposeExpire(lead, encoded))

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -21,21 +20,13 @@ func requireSuccessor(s *sim, leader, want string) {
 }
 
 func TestSimFailoverTieBreakRotatesAmongEqualLogs(t *testing.T) {
-	for _, c := range []struct {
-		level             uint64
-		leader, successor string
-	}{
-		{9, "n2", "n1"}, // the order of release 0.5
-		{10, "n2", "n3"},
-		{10, "n5", "n1"},
-	} {
-		t.Run(fmt.Sprintf("level %d after %s", c.level, c.leader), func(t *testing.T) {
-			runSim(t, 5, func(cfg *Config) { cfg.HoldLevel, cfg.firstLevel = c.level, 0 }, func(s *sim) {
+	for _, c := range []struct{ leader, successor string }{{"n2", "n3"}, {"n5", "n1"}} {
+		t.Run("after "+c.leader, func(t *testing.T) {
+			runSim(t, 5, nil, func(s *sim) {
 				s.converge()
 				s.makeLead(s.node(c.leader))
 				time.Sleep(3 * time.Second) // virtual
 				s.converge()
-				require.Equal(s.t, c.level, s.node(c.leader).store.Level())
 				requireSuccessor(s, c.leader, c.successor)
 			})
 		})

@@ -8,7 +8,6 @@ import (
 
 	"trivet/internal/sizing"
 	"trivet/raftnode/internal/diskguard"
-	"trivet/store"
 )
 
 // takeSnapshot takes a snapshot that package diskguard has found due.
@@ -101,10 +100,9 @@ func (n *Node) snapshotBeforeStop(ctx context.Context) {
 	}
 }
 
-// reuseLogFiles enables the recycling of log files, once the feature level rules out a downgrade to the first
-// release.
+// reuseLogFiles enables the recycling of log files, unless it is enabled already.
 func (n *Node) reuseLogFiles() {
-	if n.storage.reuseLogFiles == nil || n.store.Level() < store.LevelEtcd {
+	if n.storage.reuseLogFiles == nil {
 		return
 	}
 	if err := n.storage.reuseLogFiles(); err != nil {

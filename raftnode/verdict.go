@@ -87,12 +87,3 @@ func (p probeRound) verdict() (finding, probeResponse) {
 func isAccuser(a *trivetpb.Accusation, id string, r *trivetpb.HelloReply) bool {
 	return id == a.Member && r.Incarnation == a.Incarnation
 }
-
-// termsShown returns the terms by which to check a response for a fork. Release 0.6 sends none, so an accuser
-// of that release upholds its evidence if it has reached the term and the entry in question.
-func termsShown(a *trivetpb.Accusation, id string, r *trivetpb.HelloReply) []*trivetpb.Progress {
-	if a.Fork != nil && isAccuser(a, id, r) && len(r.Starts) == 0 && r.Progress.GetTerm() >= a.Fork.Term && r.Progress.GetIndex() >= a.Fork.Index {
-		return []*trivetpb.Progress{a.Fork}
-	}
-	return r.Terms
-}

@@ -162,20 +162,3 @@ func TestVerdictFollowsTheTableInTheDesignNote(t *testing.T) {
 		}
 	}
 }
-
-func TestAccuserThatSendsNoTermsUpholdsAForkOnceItHasReachedIt(t *testing.T) {
-	a := forkSeenBy("n2")
-	reply := func(id string, term, index uint64) *trivetpb.HelloReply {
-		return &trivetpb.HelloReply{Incarnation: id, Progress: &trivetpb.Progress{Term: term, Index: index}}
-	}
-	term, index := a.Fork.Term, a.Fork.Index
-	require.Equal(t, []*trivetpb.Progress{a.Fork}, termsShown(a, "n2", reply("n2", term, index)))
-	require.Empty(t, termsShown(a, "n2", reply("n2", term-1, index)))
-	require.Empty(t, termsShown(a, "n2", reply("n2", term, index-1)))
-	require.Empty(t, termsShown(a, "n3", reply("n3", term, index)), "it is not the accuser")
-	require.Empty(t, termsShown(rollbackSeenBy("n2", accusedStart), "n2", reply("n2", term, index)))
-
-	current := reply("n2", term, index)
-	current.Starts, current.Terms = []*trivetpb.Progress{{Start: 1}}, []*trivetpb.Progress{{Term: 1, Index: 1}}
-	require.Equal(t, current.Terms, termsShown(a, "n2", current))
-}

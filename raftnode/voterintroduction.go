@@ -14,8 +14,7 @@ import (
 
 // introduceVoter signs an introduction (raftconf/introduction.go) for a replica in the committed configuration
 // at index, and makes the replica store it. This precedes the promotion, so every voter has its introduction
-// before a quorum can depend on it. It does nothing unless both members use TLS. Release 0.5 and earlier ignore
-// the request.
+// before a quorum can depend on it. It does nothing unless both members use TLS.
 func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, index uint64, id string) error {
 	if n.cfg.PeerTLS == nil {
 		return nil

@@ -414,8 +414,7 @@ func withBinding(t testing.TB) *Store {
 func TestCertificateBindingsNeedTheirFeatureLevelAndAValidIdentity(t *testing.T) {
 	s := withTokens(t)
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bindToken("web", "CN=web"))
-	level, _ := LevelOf(bindToken("web", "CN=web"))
-	apply(t, s, levelEntry(level))
+	apply(t, s, levelEntry(levelCertificates))
 	id := fine(t, s, 0, bindToken("web", "CN=web"), bindToken("web", "CN=web")).GetToken().Token.Id
 	refused(t, s, 0, trivetpb.Code_PRECONDITION_FAILED, bindToken("other", "CN=web"))
 
@@ -442,8 +441,7 @@ func TestCertificateBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
 	require.Zero(t, bound().DeadlineMs, "older log entries replay as before")
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bind("web", 0, true, true))
 
-	level, _ := LevelOf(bind("web", 0, true, true))
-	apply(t, s, levelEntry(level))
+	apply(t, s, levelEntry(LevelRebind))
 	fine(t, s, 0, bind("web", 5000, false, false))
 	fine(t, s, 4000, bind("web", 5000, false, false))
 	fine(t, s, 4000, bind("web", 0, false, false))

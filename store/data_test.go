@@ -81,9 +81,7 @@ func TestCommandsIntroducedAtLevelDataAreRefusedBelowIt(t *testing.T) {
 	apply(t, s, levelEntry(LevelData-1))
 	for _, c := range dataEntry().Commands {
 		if c.GetMarker() == nil && c.GetOp().GetPut() == nil {
-			level, what := LevelOf(c)
-			require.EqualValues(t, LevelData, level, "%v", c)
-			require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c).Detail, what)
+			require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c).Detail, "only after all members are upgraded")
 		}
 	}
 }

@@ -174,9 +174,7 @@ func TestTouchReplacesATTL(t *testing.T) {
 
 func TestExpiresAtNeedsLevelDatedAndCannotBeRenewed(t *testing.T) {
 	for _, op := range []*trivetpb.Op{datedPut("k", "", 5), txnOp(touchFor("k", 1000))} {
-		level, what := LevelOf(opCommand(op))
-		require.EqualValues(t, LevelDated, level)
-		require.Contains(t, refused(t, storeAt(t, LevelDated-1), 0, trivetpb.Code_BAD_REQUEST, opCommand(op)).Detail, what)
+		require.Contains(t, refused(t, storeAt(t, LevelDated-1), 0, trivetpb.Code_BAD_REQUEST, opCommand(op)).Detail, "only after all members are upgraded")
 	}
 	s := storeAt(t, LevelDated)
 	require.Equal(t, trivetpb.Code_NO_TTL, atUnix(t, s, 1, datedPut("k", "", 5), touchOp("k")).Problem.GetCode())

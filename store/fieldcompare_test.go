@@ -94,8 +94,6 @@ func TestLevel7AllowsNonObjectPatchesAndRefusesNullAndTimeComparisons(t *testing
 	require.Equal(t, "[1]", string(do(t, s, patchOp("d", "[1]"), getOp("d")).GetGet().Item.Value))
 	for _, op := range []*trivetpb.Op{timeCompare(trivetpb.Compare_LESS, `"2026-01-01T00:00:00Z"`), ifOp(fieldCompare("d", "/n", trivetpb.Compare_IS_NULL, ""))} {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(txnOp(op)))
-		level, _ := LevelOf(opCommand(txnOp(op)))
-		require.EqualValues(t, levelDocuments, level)
 	}
 }
 

@@ -224,8 +224,6 @@ func withStrictIndex(t *testing.T) *Store {
 
 func TestStrictIndexNeedsLevel9AndStaysStrictAfterARestore(t *testing.T) {
 	s, create, bad := withStrictIndex(t), createIndex(strictIndex("tags", "/tags")), trivetpb.Code_BAD_REQUEST
-	level, _ := LevelOf(create)
-	require.EqualValues(t, levelStrict, level)
 	require.Contains(t, refused(t, storeAt(t, levelStrict-1), 0, bad, create).Detail, "strict indexes")
 
 	lax := createIndex(decimalIndex("tags", false, "/tags"))
@@ -325,8 +323,6 @@ func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 	s, bad := storeAt(t, Level), trivetpb.Code_BAD_REQUEST
 	for _, field := range []string{"/tags", "/rank"} {
 		c := createIndex(decimalIndex("x", false, field))
-		level, _ := LevelOf(c)
-		require.EqualValues(t, levelIndexOptions, level)
 		refused(t, dataStore(t), 0, bad, c)
 	}
 	require.Contains(t, refused(t, s, 0, bad, createIndex(decimalIndex("x", false, "/tags", "/tags"))).Detail, "only one")

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"slices"
-
 	"trivet/internal/trivetpb"
 )
 
@@ -18,6 +16,7 @@ import (
 // To change the behavior:
 //
 //   - Increase Level if it has been released, add a constant below, and gate the change on it.
+//   - Make LevelOf return it for the commands that need it.
 //   - Add a case to formatOf, if snapshots have something new.
 //   - Keep a golden file of each format, which must always be readable.
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
@@ -25,8 +24,12 @@ import (
 // Level is the highest feature level that this version supports.
 const Level = 11
 
+// MinLevel is the lowest feature level at which this version serves requests. Every leader raises the state to
+// it with its term-start entry. Only the state machine knows the levels below it, because stored logs and
+// archives have entries of those levels.
+const MinLevel = 10
+
 // The first level with each feature. These are part of the state machine and must never change.
-// The levels of the Raft configuration are in raftconf/level.go.
 const (
 	// levelDetailUncounted excludes the text of a cached problem from the state (resultcache.go).
 	levelDetailUncounted = 2
@@ -151,74 +154,27 @@ func formatOf(level uint64) uint32 {
 	return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
 }
 
-// Level returns the state's feature level.
-func (s *Store) Level() uint64 {
-	s.mu.rLockNow()
-	defer s.mu.RUnlock()
-	return s.state.settings.Level
-}
+// Level returns the state's feature level. It does not wait for an entry that is being applied.
+func (s *Store) Level() uint64 { return s.stateLevel.Load() }
 
 // KnownLevel returns the highest level that this Store supports.
 func (s *Store) KnownLevel() uint64 { return s.level }
 
-// LevelOf returns the level required to propose a valid command, and the name of the feature that
-// requires it. It returns 0 if every version supports the command.
-func LevelOf(c *trivetpb.Command) (level uint64, what string) {
-	if what := meteredIn(c); what != "" {
-		return LevelMeter, what
+// LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
+// feature that requires it.
+func LevelOf(*trivetpb.Command) (level uint64, what string) {
+	return MinLevel, "writes through this member"
+}
+
+// MaxRevisions returns an upper bound on how far an entry of any level advances the revision, provided that no
+// expiry is overdue when it is applied.
+func MaxRevisions(entry *trivetpb.Entry) uint64 {
+	for _, command := range entry.Commands {
+		if op := command.GetOp(); op == nil || datedIn(op) != "" || groupsIn(op) != "" || queueControlIn(op) != "" {
+			return 1 << 62 // may advance the revision by any amount, as lease expiry or a restore can
+		}
 	}
-	if what := queueControlIn(c.GetOp()); what != "" {
-		return LevelQueueControl, what
-	}
-	if c.GetTokenCreate().GetReplace() {
-		return LevelRebind, rebindFeature
-	}
-	if what := datedIn(c.GetOp()); what != "" {
-		return LevelDated, what
-	}
-	if comparesTimeOrNull(c.GetOp()) {
-		return levelDocuments, timeOrNullFeature
-	}
-	if hasNamedRules(c.GetTokenCreate().GetToken()) {
-		return levelNamedRules, namedRulesFeature
-	}
-	if c.GetQuotaSet() != nil {
-		return levelPrefixQuotas, prefixQuotasFeature
-	}
-	if what := groupsIn(c.GetOp()); what != "" {
-		return LevelGroups, what
-	}
-	if jumps(c) {
-		return LevelLineage, revisionJumps
-	}
-	if needsUndrain(c) {
-		return levelUndrain, undrainFeature
-	}
-	if c.GetTokenCreate().GetToken().GetCertificate() != "" {
-		return levelCertificates, certificatesFeature
-	}
-	if usesIndexOptions(c) {
-		return levelIndexOptions, indexOptionsFeature
-	}
-	if isIndexCommand(c) {
-		return LevelData, "indexes"
-	}
-	if what := dataIn(c.GetOp()); what != "" {
-		return LevelData, what
-	}
-	if what := etcdFeatureIn(c); what != "" {
-		return LevelEtcd, what
-	}
-	if c.Token != 0 || isTokenCommand(c) {
-		return LevelTokens, "API tokens"
-	}
-	if longestTTLIn(c) > dayMS {
-		return levelYears, "a ttl of more than 24h"
-	}
-	if isPoolCommand(c) || slices.ContainsFunc(c.Guards, func(g *trivetpb.Guard) bool { return len(g.GetPool()) > 0 }) {
-		return LevelPools, "pools"
-	}
-	return 0, ""
+	return uint64(len(entry.Commands)) + 1 // one extra revision may delete the remaining keys of jobs
 }
 
 // meteredIn returns what in the command needs LevelMeter; "" if nothing does.

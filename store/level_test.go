@@ -133,18 +133,3 @@ func TestAddErrorPointsOutATrailingNewlineInTheStoredNumber(t *testing.T) {
 	require.Contains(t, do(t, s, addOp("n", 1)).Problem.GetDetail(), "a line break or spaces around it")
 	require.Contains(t, do(t, s, addOp("text", 1)).Problem.GetDetail(), "is not the decimal text")
 }
-
-// A command needs the level of the newest thing in it, whoever sends it.
-func TestLevelOfCommandWithATokenIsThatOfItsNewestFeature(t *testing.T) {
-	for _, c := range []*trivetpb.Command{
-		{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{Revision: 2}}},
-		{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 5000, Id: 7}}},
-		opCommand(txnOp(txnOp(putOp("k", "v")))),
-	} {
-		c.Token = 1
-		level, _ := LevelOf(c)
-		require.EqualValues(t, LevelEtcd, level, "%v", c)
-	}
-	level, _ := LevelOf(&trivetpb.Command{Token: 1, Command: opCommand(putOp("k", "v")).Command})
-	require.EqualValues(t, LevelTokens, level)
-}

@@ -128,14 +128,3 @@ func (s *Store) Detach(from Lineage) {
 	a.lineage = (&Lineage{Cluster: from.Cluster}).inherit(from.Ancestors...).inherit(a.lineage.Ancestors...)
 	s.updateAtomics()
 }
-
-// SkipDraws raises the counters of IDs and fencing tokens to at least recoveries × 2^32.
-//
-// Deprecated: Use Detach, which also covers revisions and repeated recoveries of one state.
-func (s *Store) SkipDraws(recoveries int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := uint64(recoveries) * fallbackJump
-	s.state.nextID = max(s.state.nextID, first)
-	s.state.nextToken = max(s.state.nextToken, first)
-}

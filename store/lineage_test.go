@@ -12,23 +12,6 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// IDs and tokens issued after a recovery differ from all issued before it or after an earlier recovery.
-// Repeating a recovery is harmless.
-func TestIDsAndTokensAreNotReissuedAfterARecovery(t *testing.T) {
-	s := New()
-	for recoveries := 1; recoveries < 4; recoveries++ {
-		first := uint64(recoveries) << 32
-		for range 2 {
-			s.SkipDraws(recoveries)
-			require.Equal(t, first, s.state.nextID)
-			require.Equal(t, first, s.state.nextToken)
-		}
-		s.state.nextID += 1000
-	}
-	s.SkipDraws(1)
-	require.EqualValues(t, 3<<32+1000, s.state.nextID, "nothing goes back")
-}
-
 const someUnixMicros = 1_800_000_000_000_000
 
 func clusterMarker(cluster string, unixMicros uint64) *trivetpb.Command {

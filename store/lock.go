@@ -117,10 +117,6 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	return true
 }
 
-// Continues reports whether the feature level lets a lock request continue an earlier one. Such requests must
-// not be proposed until then.
-func (s *Store) Continues() bool { return s.Level() >= levelContinues }
-
 func (a *applier) setWaiterResult(result *trivetpb.Result, token uint64, w *waiter) {
 	out := &trivetpb.LockResult{
 		Holder:  &trivetpb.LockHolder{Token: token, Owner: w.owner, TtlMs: w.ttlMS},

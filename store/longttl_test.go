@@ -26,17 +26,12 @@ func TestTTLsLongerThanADayAreRefusedBelowLevelYears(t *testing.T) {
 			s := New()
 			apply(t, s, levelEntry(levelYears-1))
 			require.Nil(t, CheckCommand(c, Limits{}))
-			level, what := LevelOf(c)
-			require.EqualValues(t, levelYears, level)
-			require.Contains(t, what, "24h")
 			p := refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c)
 			require.Contains(t, p.Detail, "the ttl is 86400001 ms, and may be 1000 to 86400000")
 			apply(t, s, levelEntry(levelYears))
 			fine(t, s, 0, c)
 		})
 	}
-	level, _ := LevelOf(grant(dayMS))
-	require.Zero(t, level)
 }
 
 // A TTL of ten years expires exactly on time, also across a snapshot restore.

@@ -40,8 +40,6 @@ func TestExistingTokensGainNoPermissionsAtLevel8(t *testing.T) {
 	fine(t, s, 0, createToken("old", 1, mayWrite("d/"), namedRule(access.Pools, "carts/", false)))
 	for _, rule := range []*trivetpb.AccessRule{namedRule(access.Pools, "a", true), namedRule(access.Indexes, "", false), namedRule(access.Enqueue, "", false)} {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, createToken("new", 2, rule))
-		level, _ := LevelOf(createToken("new", 2, rule))
-		require.EqualValues(t, levelNamedRules, level)
 	}
 	apply(t, s, levelEntry(levelNamedRules))
 	fine(t, s, 0, createIndex(indexSpec("x", "d/", false, "/a")))

@@ -27,8 +27,6 @@ func TestUndrainReturnsAnInstanceToService(t *testing.T) {
 	drained.GetPoolJoin().Drained = true
 	fine(t, s, 0, join("b", "one", "h:1"))
 	for _, c := range []*trivetpb.Command{drained, undrainInstance("b", "one"), holdInstance("b", "one")} {
-		level, _ := LevelOf(c)
-		require.EqualValues(t, levelUndrain, level)
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c)
 	}
 	apply(t, s, levelEntry(levelUndrain))

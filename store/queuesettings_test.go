@@ -19,8 +19,6 @@ func TestPauseRetentionAndUniqueJobsNeedLevelQueueControl(t *testing.T) {
 		receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), SkipSuspects: true}),
 	} {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(op))
-		level, _ := LevelOf(opCommand(op))
-		require.EqualValues(t, LevelQueueControl, level)
 	}
 	do(t, s, putOp("queues/q/settings/paused", "true"), putOp("queues/q/unique/1", "u"))
 	require.Zero(t, btreeOf(&s.state.queues).Len())

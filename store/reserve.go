@@ -76,6 +76,14 @@ func (s *Settings) quotaAfterReserve(reserved uint64) uint64 {
 // lowers that.
 func (s Stats) Quota() uint64 { return s.Settings.quotaAfterReserve(s.ReservedBytes) }
 
+// Reserve returns ReservedBytes, or sizing.UnknownReserve if the state's feature level has no reserve.
+func (s Stats) Reserve() uint64 {
+	if s.Settings.Level < LevelReserve {
+		return sizing.UnknownReserve
+	}
+	return s.ReservedBytes
+}
+
 // CapacityOf returns the live data that a member with the given memory limit and disk size can hold in addition
 // to ReservedBytes. A size of 0 limits nothing.
 func (s Stats) CapacityOf(memory, disk uint64) uint64 {

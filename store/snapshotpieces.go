@@ -52,13 +52,6 @@ func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.Rea
 	return v.writePieces(w, last, file, pieceBytes)
 }
 
-// WriteSnapshotInHaste is equivalent to WriteSnapshotAfter.
-//
-// Deprecated: Use WriteSnapshotAfter.
-func (v *View) WriteSnapshotInHaste(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
-	return v.WriteSnapshotAfter(w, last, file)
-}
-
 func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, limit int) (*SnapshotLayout, error) {
 	p := &pieceWriter{view: v, limit: limit, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
 	if last == nil || file == nil || last.state != p.layout.state || last.revision > p.layout.revision {

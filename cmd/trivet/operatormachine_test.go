@@ -53,7 +53,7 @@ func (o *operator) reconfigure(flag, value string) {
 
 // holdLevel sets the hold that an operator leaves behind after an upgrade.
 func (o *operator) holdLevel() {
-	o.reconfigure("--hold-level", fmt.Sprint(store.Level-1-o.rnd.IntN(2)))
+	o.reconfigure("--hold-level", fmt.Sprint(store.MinLevel-o.rnd.IntN(2)))
 }
 
 // shrinkDisks moves each member to a file system that is small enough to determine the automatic quota.

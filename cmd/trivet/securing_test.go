@@ -21,7 +21,6 @@ import (
 
 	"trivet/client"
 	"trivet/internal/longtest"
-	"trivet/store"
 )
 
 // TestSecuringARunningCluster follows docs/secure-a-cluster.md, on real members under
@@ -39,15 +38,10 @@ func TestSecuringARunningCluster(t *testing.T) {
 			if c.program != "" {
 				c.program = os.Getenv("BINARY_NEW")
 				load := startRollingLoad(t, client.Config{Endpoints: c.URLs()})
-				c.secureTooEarly(t, load, nextToRestart([]int{0, 1, 2}, c.leader(), order))
 				c.restartEach(t, load, order, func(int, []int) {})
 				load.stop(t)
 				load.verify(t, c, client.Config{})
 			}
-			require.NoError(t, poll(func() bool {
-				level, _ := strconv.Atoi(c.metric(0, "trivet_state_level"))
-				return level >= store.LevelTokens
-			}))
 
 			token := filepath.Join(admin, "token")
 			c.command(t, token, "token", "reset", "--data", c.data(0))
@@ -57,25 +51,6 @@ func TestSecuringARunningCluster(t *testing.T) {
 			c.secure(t, order, roots, own)
 		})
 	}
-}
-
-// secureTooEarly starts an upgraded member with certificates while the others still run the old version. It must
-// report why it is not ready, and clients must fail over. It is then restarted unsecured.
-func (c *testCluster) secureTooEarly(t *testing.T, load *rollingLoad, i int) {
-	t.Helper()
-	c.certs = filepath.Join(c.Dir(), "certs")
-	c.stop(i)
-	c.start(i)
-	require.NoError(t, poll(func() bool {
-		body, _ := c.nodes[i].Get(t.Context(), "/readyz") // fails while the member is not ready
-		return strings.Contains(string(body), "secured too early")
-	}))
-	load.enough(t, 500)
-	c.certs = ""
-	c.stop(i)
-	c.start(i)
-	c.await(i)
-	load.enough(t, 500)
 }
 
 // makeCerts creates the cluster's certificates, and returns the admin directory and a client TLS configuration.

@@ -2,8 +2,8 @@
 // JSON gateway share one port.
 //
 // The package keeps no persistent state. A write becomes a command in the Raft log, a read waits until the
-// local store is fresh enough, and a watch follows the store's history. It requires feature level
-// store.LevelEtcd. docs/reference/etcd-compatibility.md lists the differences from etcd, and the etcdsuites module compares the two.
+// local store is fresh enough, and a watch follows the store's history.
+// docs/reference/etcd-compatibility.md lists the differences from etcd, and the etcdsuites module compares the two.
 //
 // # Rules
 //

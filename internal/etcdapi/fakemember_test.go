@@ -35,6 +35,8 @@ func (*fakeMember) ID() string            { return "n1" }
 func (*fakeMember) ClusterID() string     { return "c1" }
 func (*fakeMember) Term() uint64          { return 1 }
 func (*fakeMember) FollowClosely()        {}
+func (*fakeMember) Lagging() bool         { return false }
+func (n *fakeMember) ReachesLeader() bool { return !n.cutOff.Load() }
 func (n *fakeMember) Store() *store.Store { return n.data }
 
 func (n *fakeMember) Status() raftnode.Status {

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-
-	"trivet/store"
 )
 
 // health implements the gRPC health service. It reports the member's readiness for every service name.
@@ -58,10 +56,6 @@ func (s *Server) reasons() []string {
 	case <-s.stopping:
 		return []string{"the member is stopping"}
 	default:
-		reasons := s.node.Ready(0)
-		if s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
-			reasons = append(reasons[:len(reasons):len(reasons)], "API tokens are not available yet")
-		}
-		return reasons
+		return s.node.Ready(0)
 	}
 }

@@ -86,7 +86,7 @@ func (s *Server) superviseLongCalls(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if leaderless++; s.gate.ReachesLeader() {
+		if leaderless++; s.node.ReachesLeader() {
 			leaderless = 0
 		}
 		s.isolated.Store(leaderless >= isolatedChecks)

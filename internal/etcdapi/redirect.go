@@ -47,11 +47,11 @@ func (s *Server) redirectIfIsolated(ctx context.Context) error {
 	}
 	redirect := c.redirect
 	c.redirect = nil
-	if redirect == nil || !s.isolated.Load() || !followsRedirects(ctx) || s.gate.ReachesLeader() {
+	if redirect == nil || !s.isolated.Load() || !followsRedirects(ctx) || s.node.ReachesLeader() {
 		return nil
 	}
 	time.Sleep(redirectPause(ctx))
-	if s.gate.ReachesLeader() {
+	if s.node.ReachesLeader() {
 		return nil
 	}
 	return redirect

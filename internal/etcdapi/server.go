@@ -35,8 +35,6 @@ type Node interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 	// FollowClosely makes a follower learn of commits promptly, which keeps stale reads fresher.
 	FollowClosely()
-	// WatchPauses is not called by this package. It remains in the interface for compatibility.
-	WatchPauses(left time.Duration)
 }
 
 var _ Node = (*raftnode.Node)(nil)

@@ -98,14 +98,10 @@ func (g *Gate) refreshTokens(ask func() context.Context) *trivetpb.Problem {
 }
 
 // awaitFirstToken makes a secured member wait for the cluster's first token, which is created automatically.
-// Otherwise the first requests would be rejected. If the cluster's feature level does not support tokens yet,
-// it returns UPGRADING rather than an authentication error.
+// Otherwise the first requests would be rejected.
 func (g *Gate) awaitFirstToken(ctx context.Context) *trivetpb.Problem {
 	if !g.requireToken {
 		return nil
-	}
-	if p := g.AwaitLevel(ctx, store.LevelTokens, "API tokens"); p != nil || g.Tokens().Ever() {
-		return p
 	}
 	await(ctx, func() bool { return g.Tokens().Ever() })
 	if !g.Tokens().Ever() {

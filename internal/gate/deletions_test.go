@@ -42,7 +42,7 @@ type deletionSite struct {
 }
 
 func newDeletionSite() *deletionSite {
-	s := &deletionSite{node: storeNode{state: store.New()}}
+	s := &deletionSite{node: storeNode{state: storeAt(store.Level)}}
 	s.gate = New(&s.node, false, slog.New(slog.NewTextHandler(&s.log, nil)))
 	return s
 }

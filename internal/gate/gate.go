@@ -20,6 +20,8 @@ type Node interface {
 	Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
 	AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
 	Store() *store.Store
+	ReachesLeader() bool
+	Lagging() bool
 }
 
 // Gate controls access to a member. It is safe for concurrent use.
@@ -37,12 +39,14 @@ type Gate struct {
 	// keys; see freeExpiries.
 	expiryTurn chan struct{}
 	deletions  deletionLog
+	// levelOf is store.LevelOf. Tests replace it to simulate the commands of a later level.
+	levelOf func(*trivetpb.Command) (level uint64, what string)
 }
 
 // New returns a member's Gate. With requireToken, callers must authenticate.
 func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	return &Gate{
-		node: node, requireToken: requireToken, log: log, CPU: cpushare.New(),
+		node: node, requireToken: requireToken, log: log, CPU: cpushare.New(), levelOf: store.LevelOf,
 		unknownTokens: rate.NewLimiter(UnknownTokensPerSecond, UnknownTokensAtOnce), expiryTurn: make(chan struct{}, 1),
 	}
 }
@@ -60,10 +64,9 @@ const levelPause = 20 * time.Millisecond
 // Propose commits and applies commands, and returns a result for each. It rejects those that some
 // members may not support.
 func (g *Gate) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
-	if level, what := requiredLevel(commands); level > 0 {
-		if p := g.AwaitLevel(ctx, level, what); p != nil {
-			return g.proposeSupported(ctx, commands, p), nil
-		}
+	level, what := g.requiredLevel(commands)
+	if p := g.AwaitLevel(ctx, level, what); p != nil {
+		return g.proposeSupported(ctx, commands, p), nil
 	}
 	return g.proposeAll(ctx, commands)
 }
@@ -112,9 +115,9 @@ func (g *Gate) Problem(err error, write bool) *trivetpb.Problem {
 
 // requiredLevel returns the highest level that any of the commands needs, and the name of the
 // feature that needs it.
-func requiredLevel(commands []*trivetpb.Command) (level uint64, what string) {
+func (g *Gate) requiredLevel(commands []*trivetpb.Command) (level uint64, what string) {
 	for _, c := range commands {
-		if l, w := store.LevelOf(c); l > level {
+		if l, w := g.levelOf(c); l > level {
 			level, what = l, w
 		}
 	}
@@ -171,7 +174,7 @@ func (g *Gate) proposeSupported(ctx context.Context, commands []*trivetpb.Comman
 	level := g.node.Store().Level()
 	var known []*trivetpb.Command
 	for i, c := range commands {
-		needs, what := store.LevelOf(c)
+		needs, what := g.levelOf(c)
 		switch {
 		case needs <= level:
 			known = append(known, c)

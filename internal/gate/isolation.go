@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"trivet/internal/trivetpb"
-	"trivet/raftnode"
 )
 
 // isolationCheckInterval is how often the leader is checked while requests wait.
@@ -14,23 +13,6 @@ const isolationCheckInterval = 250 * time.Millisecond
 
 // ErrIsolated is the cause of a context that UntilIsolated has canceled. It must not be modified.
 var ErrIsolated = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member cannot reach a leader or is far behind, and may miss changes: retry on another member"}
-
-// ReachesLeader reports whether the member can send requests to a leader.
-func (g *Gate) ReachesLeader() bool {
-	switch node := g.node.(type) { // optional methods, because the released Node interfaces cannot be extended
-	case interface{ ReachesLeader() bool }:
-		return node.ReachesLeader()
-	case interface{ Status() raftnode.Status }:
-		return node.Status().Leader != ""
-	}
-	return true
-}
-
-// Lagging reports whether the member is far behind a healthy quorum.
-func (g *Gate) Lagging() bool {
-	node, ok := g.node.(interface{ Lagging() bool })
-	return ok && node.Lagging()
-}
 
 // leaderWaits tracks the active contexts returned by UntilIsolated. They share one timer, which runs only while
 // at least one is active.
@@ -72,7 +54,7 @@ func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (contex
 }
 
 func (g *Gate) endIsolatedWaits() {
-	waits, reached, now := &g.waits, g.ReachesLeader() && !g.Lagging(), time.Now()
+	waits, reached, now := &g.waits, g.node.ReachesLeader() && !g.node.Lagging(), time.Now()
 	waits.mu.Lock()
 	defer waits.mu.Unlock()
 	if len(waits.all) > 0 {

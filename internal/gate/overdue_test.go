@@ -15,6 +15,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
+	"trivet/store"
 )
 
 const (
@@ -28,10 +29,13 @@ var testProof = raftnode.Proof{Consistency: raftnode.Linearizable, UnixMS: 1}
 type backlogNode struct {
 	Node
 	gate                   *Gate
+	state                  *store.Store
 	deleted                sync.Map
 	proposals              atomic.Int64
 	overloaded, leaderless atomic.Bool
 }
+
+func (n *backlogNode) Store() *store.Store { return n.state }
 
 func (n *backlogNode) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	n.proposals.Add(1)
@@ -93,7 +97,7 @@ func (n *backlogNode) startLargeReads(ctx context.Context, readers int) <-chan *
 
 func withBacklogNode(t *testing.T, test func(*testing.T, *backlogNode)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := new(backlogNode)
+		n := &backlogNode{state: storeAt(store.Level)}
 		n.gate = New(n, false, slog.New(slog.DiscardHandler))
 		test(t, n)
 	})

@@ -22,7 +22,7 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 	if p := g.May(caller, may); p != nil {
 		return nil, p
 	}
-	level, feature := store.LevelOf(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
+	level, feature := g.levelOf(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
 	if p := g.AwaitLevel(ctx, level, feature); p != nil {
 		return nil, p
 	}

@@ -19,9 +19,6 @@ import (
 // none is known. The result is cached on the first call.
 func Own() uint64 { return sizing.Least(Max(), soft()) }
 
-// OwnWithoutHigh is Own without the cgroup's memory.high.
-func OwnWithoutHigh() uint64 { return sizing.Least(of(os.DirFS("/"), "self", "memory.max"), soft()) }
-
 var soft = sync.OnceValue(func() uint64 {
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
 		return uint64(limit)
@@ -37,12 +34,6 @@ var hard = sync.OnceValue(func() uint64 { return Of(os.DirFS("/"), "self") })
 // Of returns the least of the RAM and the cgroup limits of a Linux process, or 0 if none is known.
 // root contains proc and sys.
 func Of(root fs.FS, pid string) (limit uint64) {
-	// Above memory.high, which is systemd's MemoryHigh=, the kernel stalls a process instead of killing it.
-	return of(root, pid, "memory.max", "memory.high")
-}
-
-// of is like Of, but reads only the given limit files of cgroup v2.
-func of(root fs.FS, pid string, v2 ...string) (limit uint64) {
 	read := func(name ...string) string {
 		b, _ := fs.ReadFile(root, path.Join(name...)) // a missing file sets no limit
 		return string(b)
@@ -63,7 +54,8 @@ func of(root fs.FS, pid string, v2 ...string) (limit uint64) {
 		if len(fields) < 3 {
 			continue
 		}
-		mount, files := "sys/fs/cgroup", v2
+		// Above memory.high, which is systemd's MemoryHigh=, the kernel stalls a process instead of killing it.
+		mount, files := "sys/fs/cgroup", []string{"memory.max", "memory.high"}
 		switch {
 		case slices.Contains(strings.Split(fields[1], ","), "memory"):
 			mount, files = "sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}

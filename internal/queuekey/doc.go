@@ -8,9 +8,9 @@
 //	queues/NAME/tries/ID    the number of deliveries
 //	queues/NAME/delayed/ID  replaces jobs/ID until its TTL expires
 //	queues/NAME/dead/ID     replaces jobs/ID after the last attempt
-//	queues/NAME/group/ID    the name of the job's group, from store.LevelGroups
-//	queues/NAME/error/ID    why the last attempt failed, from store.LevelGroups
-//	queues/NAME/unique/ID   the job's unique key, from store.LevelQueueControl
+//	queues/NAME/group/ID    the name of the job's group
+//	queues/NAME/error/ID    why the last attempt failed
+//	queues/NAME/unique/ID   the job's unique key
 //	queues/NAME/settings/…  see store/queuesettings.go
 //
 // The state machine depends on this package, so any change to its results needs a feature level.

@@ -104,8 +104,6 @@ func (c *Collector) defineMember() {
 	counter("trivet_proposals_forwarded_total", "Commands forwarded to the leader.", func(s *sample) uint64 { return s.Forwarded })
 	counter("trivet_proposals_received_total", "Commands forwarded to this member by others.", func(s *sample) uint64 { return s.Received })
 	counter("trivet_forwards_total", "Requests that forwarded commands to the leader.", func(s *sample) uint64 { return s.Forwards })
-	counter("trivet_groups_held_total", "Deprecated: always 0.", func(s *sample) uint64 { return s.Held })
-	gauge("trivet_processors_crowded", "Deprecated: always 0.", func(s *sample) float64 { return bit(s.Crowded) })
 	histogram("trivet_entry_commands", "Commands per log entry proposed as leader.", func(s *sample) raftnode.Histogram { return s.EntryCommands })
 	histogram("trivet_entry_size_bytes", "Size of log entries proposed as leader.", func(s *sample) raftnode.Histogram { return s.EntryBytes })
 

@@ -124,9 +124,9 @@ func checkSeqs(req *trivetpb.BatchRequest) *trivetpb.Problem {
 }
 
 // PartHeader ends each range of a batch once its keys and values reach the given number of bytes. A result that
-// ends early has More set, and the caller asks for the rest. It is a header so that an older server ignores it,
-// and returns the whole range. It only applies to responses in protobuf, and to ranges in the order of their
-// keys at the present revision: a caller could not continue any other range.
+// ends early has More set, and the caller asks for the rest. It only applies to responses in protobuf, and to
+// ranges in the order of their keys at the present revision: a caller
+// could not continue any other range.
 const PartHeader = "Trivet-Part-Bytes"
 
 // PartBytes returns the value of PartHeader, capped at PageBytes, or 0 if it is missing or invalid.

@@ -5,16 +5,15 @@ import (
 	"slices"
 
 	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 // KeyedWrite is a request with an idempotency key. One write can have several fingerprints, which must all stay
-// compatible with earlier releases:
+// compatible with the previous release:
 //
 //   - An operation may be sent alone or as a batch of one.
 //   - A batch's fingerprint omits the guards in its headers.
-//   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. Those of
-//     release 0.7 and earlier include them.
+//   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. At
+//     feature level 10, a member of release 0.9 includes them in some fingerprints. It recognizes both forms.
 //
 // A retry may also add a lock guard if the first attempt was a single operation, and had ownership guards but no
 // lock guard. All guards are then ignored when the retry is compared with the first attempt.
@@ -28,23 +27,19 @@ type KeyedWrite struct {
 // guardsFunc returns the guards to fingerprint in place of the given ones, which it must not modify.
 type guardsFunc func([]*trivetpb.Guard) []*trivetpb.Guard
 
-// Fingerprint returns the fingerprint to propose at a feature level.
-//
-// Below store.LevelHandover, a retry may reach a member of release 0.7, which must recognize it. Such a member
-// tries the form of an unguarded batch of one. Any other write therefore keeps its ownership guards until then.
-func (w KeyedWrite) Fingerprint(level uint64) []byte {
+// Fingerprint returns the fingerprint to propose.
+func (w KeyedWrite) Fingerprint() []byte {
 	op, guards := w.Command.GetOp(), w.Command.GetGuards()
 	if len(w.Ops) == 1 {
 		op, guards = w.Ops[0].Op, w.Ops[0].Guards
 	}
 	switch {
 	case !w.hasOwnership():
-	case op != nil && (level >= store.LevelHandover || len(withoutOwnership(guards)) == 0):
+		return w.fingerprint(asSent)
+	case op != nil:
 		return BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: withoutOwnership(guards)}})
-	case level >= store.LevelHandover:
-		return w.fingerprint(withoutOwnership)
 	}
-	return w.fingerprint(asSent)
+	return w.fingerprint(withoutOwnership)
 }
 
 // HasOtherForms reports whether another attempt of the write can have another fingerprint.

@@ -1,9 +1,7 @@
 package capacity
 
 import (
-	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -98,39 +96,7 @@ func TestHistoryShrinksDuringARestartOnlyIfAQuorumLacksSpace(t *testing.T) {
 }
 
 func TestAutomaticQuotaIs640MiBWith1536MiBOfMemory(t *testing.T) {
-	now := store.Stats{Bytes: 585 << 20, Settings: store.Settings{QuotaBytes: sizing.MaxQuota, Level: store.LevelReserve}}
+	now := store.Stats{Bytes: 585 << 20, Settings: store.Settings{QuotaBytes: sizing.MaxQuota, Level: store.Level}}
 	voters := []voterResources{{"n1", &trivetpb.Resources{MemoryLimitBytes: 1536 << 20}, true}}
 	require.EqualValues(t, 640<<20, plannedQuota(Policy{Automatic: true}, now, voters))
-}
-
-func TestUpgradeToTheMemoryReserveNeverLowersTheQuota(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	size := func() uint64 { return r.Uint64N(4) * r.Uint64N(64<<20<<r.IntN(10)) }
-	raised := 0
-	for range 20_000 {
-		var voters []voterResources
-		for range 1 + 2*r.IntN(3) {
-			voters = append(voters, voterResources{"n", &trivetpb.Resources{MemoryLimitBytes: size(), DiskSizeBytes: size(), DiskRoomBytes: size()}, true})
-		}
-		policy := Policy{Automatic: r.IntN(2) == 0, Inherit: r.IntN(2) == 0}
-		before := store.Stats{Bytes: size(), Settings: store.Settings{QuotaBytes: cmp.Or(size(), sizing.MaxQuota), Level: store.LevelReserve - 1}}
-		before.Settings.Capacity = planCapacity(policy, before, voters)
-		after := before
-		after.Settings.Level, after.ReservedBytes = store.LevelReserve, size()
-		require.Equal(t, before.Quota(), after.Quota(), "until the leader has planned again")
-		after.Settings.Capacity = planCapacity(policy, after, voters)
-
-		was, is := before.Settings.Capacity, after.Settings.Capacity
-		require.GreaterOrEqual(t, after.Quota(), before.Quota())
-		require.Equal(t, was.MemoryBytes, is.MemoryBytes, "the limits of leases and idempotency keys")
-		require.LessOrEqual(t, is.HistoryBytes, sizing.BaseCapacity(is.MemoryBytes, is.DiskBytes)/4)
-		if after.Quota() > before.Quota() {
-			require.True(t, is.Automatic)
-			raised++
-		}
-		for _, v := range voters {
-			require.GreaterOrEqual(t, demands(&after, v.Resources)[2].has, demands(&before, v.Resources)[2].has, "when a member is outgrown")
-		}
-	}
-	require.Greater(t, raised, 100)
 }

@@ -113,7 +113,7 @@ func (p *Planner) keepCapacity() {
 			return
 		}
 		lead := p.member.Leading()
-		if lead == nil || p.cfg.Store.Level() < store.LevelCapacity {
+		if lead == nil {
 			p.restarting(nil) // clears silentSince
 			continue
 		}

@@ -19,7 +19,7 @@ type RestoreRoom struct {
 }
 
 // memory returns the memory that a member needs for the restore, and the part of it that the current state
-// occupies. At the current feature level, the member needs
+// occupies. The member needs
 //
 //	32 MiB + min(file, 32 MiB) + 9/8 * max(current, new + kept)
 //
@@ -27,14 +27,11 @@ type RestoreRoom struct {
 // eighth of the memory, and nothing if the live data exceeds a quarter of the memory.
 func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memory, current uint64) {
 	current = r.heapBytes + r.now.ObsoleteBytes
-	large := r.largeBytes(v)
+	large := largeBytes(v)
 	if large == 0 {
 		return sizing.RestoreMemory(fileBytes, current+heapBytes), current
 	}
-	staged := min(fileBytes, large)
-	if r.now.Settings.Level > store.LevelOneState { // excludes release 0.5, which stages more in memory before it spools
-		staged = min(staged, sizing.StagedBytes)
-	}
+	staged := min(fileBytes, large, sizing.StagedBytes)
 	kept := min(current, large)
 	if r.now.Bytes > 2*large { // the old state is dropped, even if the history and half the data expire during the upload
 		kept = 0
@@ -46,11 +43,8 @@ func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memo
 }
 
 // largeBytes returns the state size above which a member drops its state before it loads the backup. It returns
-// 0 if the member is not known to do so.
-func (r RestoreRoom) largeBytes(v voterResources) uint64 {
-	if r.now.Settings.Level < store.LevelOneState {
-		return 0
-	}
+// 0 if the member's memory limit is unknown.
+func largeBytes(v voterResources) uint64 {
 	return sizing.LargeState(v.GetMemoryLimitBytes())
 }
 
@@ -58,12 +52,12 @@ func (r RestoreRoom) largeBytes(v voterResources) uint64 {
 // capacity by a state that is no larger. Such a restore is allowed even if its estimate exceeds the member's
 // memory. That can happen to a full store, because the minimum quota ignores the memory reserve.
 func (r RestoreRoom) replacesWithNoLarger(v voterResources, heapBytes uint64) bool {
-	large := r.largeBytes(v)
+	large := largeBytes(v)
 	return large != 0 && r.heapBytes > large && heapBytes <= r.heapBytes && r.now.Bytes-r.now.RetryBytes <= r.now.CapacityOf(v.GetMemoryLimitBytes(), 0)
 }
 
 func (r RestoreRoom) disk(v voterResources, fileBytes, heapBytes uint64) uint64 {
-	if large := r.largeBytes(v); large != 0 && fileBytes > large {
+	if large := largeBytes(v); large != 0 && fileBytes > large {
 		heapBytes = fileBytes // room for the spool file, which is deleted before the new snapshot is written
 	}
 	_, disk := sizing.RestoreNeeds(fileBytes, heapBytes)

@@ -74,19 +74,15 @@ func TestAFullIncompressibleStoreCanRestoreItsOwnBackup(t *testing.T) {
 	for quota := uint64(16 << 20); quota <= sizing.MaxQuota; quota *= 2 {
 		history := sizing.History(quota, quota, 0)
 		file := quota + history
-		fits := func(level, factor uint64) bool {
+		fits := func(factor uint64) bool {
 			memory := 128<<20 + factor*quota
 			self := voterResources{"n1", &trivetpb.Resources{MemoryLimitBytes: memory, MemoryMaxBytes: memory, DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
-			now := store.Stats{Bytes: quota, HistoryBytes: history, Settings: store.Settings{Level: level}}
+			now := store.Stats{Bytes: quota, HistoryBytes: history, Settings: store.Settings{Level: store.Level}}
 			return newRestoreRoom(now, self, []voterResources{self}).Check(file, quota) == nil
 		}
-		require.True(t, fits(store.LevelOneState-1, 4))
-		require.True(t, fits(store.LevelOneState, 2))
-		if quota >= 256<<20 {
-			require.False(t, fits(store.LevelOneState-1, 2), "some member may hold both states and the file")
-		}
-		if quota >= 512<<20 {
-			require.False(t, fits(store.LevelOneState, 1))
+		require.True(t, fits(2))
+		if quota >= 1<<30 {
+			require.False(t, fits(1))
 		}
 	}
 }

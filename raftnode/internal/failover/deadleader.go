@@ -178,16 +178,12 @@ func (a logEnd) before(b logEnd, after string) bool {
 	return a.id < b.id
 }
 
-// levelRotation is the first feature level at which the tie-break rotates (tiesAfter). It needs a level because
-// voters that disagree on the order would split the vote.
-const levelRotation = 10
-
 // tiesAfter returns the ID after which the tie-break between equal logs starts: the dead leader's, or "" for
 // plain ID order. If the lowest ID always won, two voters that can win an election but cannot replicate would
 // succeed each other forever. That matters only with five or more voters, because fewer have no quorum without
 // those two.
 func (f *Monitor) tiesAfter(leader string) string {
-	if f.member.Level() < levelRotation || len(f.otherVoters()) < 4 {
+	if len(f.otherVoters()) < 4 {
 		return ""
 	}
 	return leader

@@ -23,8 +23,6 @@ type Member interface {
 	LastContact() time.Time
 	RaftStats() map[string]string
 	Configuration() raft.Configuration
-	// Level returns the cluster's feature level, without waiting for the store.
-	Level() uint64
 	// ResetElectionTimeout restores the configured election timeout, which slow votes may have raised.
 	ResetElectionTimeout()
 	// Forming reports whether the member has yet to bootstrap, and Leaving whether it is about to stop or is stuck.

@@ -21,8 +21,7 @@ const (
 	Link
 )
 
-// rareDisk is the index in HealthReply.OccasionalMicros of the disk's rare delay (series.rare). Earlier
-// releases omit it.
+// rareDisk is the index in HealthReply.OccasionalMicros of the disk's rare delay (series.rare).
 const rareDisk = int(causes)
 
 // slowestDiskBytesPerSecond is the throughput that any healthy disk is assumed to have. Wrote subtracts the
@@ -50,7 +49,7 @@ func (j *Judge) Wrote(took time.Duration, bytes int) {
 }
 
 // Probed records a voter's response to a probe. A nil report makes the Judge forget the voter, for example
-// because it is down, was removed, or runs a release without probes.
+// because it is down or was removed.
 func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.HealthReply) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -167,7 +167,7 @@ func TestLeaderNetworkIsJudgedSlowOnlyIfPeersHaveMuchFasterLinks(t *testing.T) {
 		"slow link":                 {timeout, [2]time.Duration{ms, ms}, true},
 		"late for any other reason": {10 * ms, [2]time.Duration{ms, ms}, false},
 		"one fast peer":             {timeout, [2]time.Duration{ms, timeout}, false},
-		"an earlier release":        {timeout, [2]time.Duration{ms, 0}, false},
+		"one peer has no result":    {timeout, [2]time.Duration{ms, 0}, false},
 		// The peers would commit at only twice its rate, although its own trial waits behind entries.
 		"queueing": {timeout, [2]time.Duration{120 * ms, 120 * ms}, false},
 	} {

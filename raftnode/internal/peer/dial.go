@@ -77,19 +77,15 @@ func (p *Port) connect(ctx context.Context, id, address string) (net.Conn, error
 		return p.open(ctx, id, address, false)
 	}
 	c, err := p.open(ctx, id, address, true)
-	no := errors.Is(err, errNoTLS)
-	if !no && !errors.Is(err, errMaybeNoTLS) {
+	if !errors.Is(err, errNoTLS) {
 		return c, err
 	}
 	why := p.distrusts(Conn{ID: id})
 	if why == "" {
 		return p.open(ctx, id, address, false)
 	}
-	if no {
-		p.noteDistrust(id, address, why)
-		err = fmt.Errorf("member %s at %s: %w", id, address, &errDistrusted{why})
-	}
-	return nil, err
+	p.noteDistrust(id, address, why)
+	return nil, fmt.Errorf("member %s at %s: %w", id, address, &errDistrusted{why})
 }
 
 // open dials an address and tracks the connection, with a TLS handshake if secure is set. The connection's
@@ -206,13 +202,12 @@ func (p *Port) Refusals() []string {
 	return reasons
 }
 
-// recordPeer stores the identity and capabilities from a peer's handshake response.
+// recordPeer stores the identity from a peer's handshake response.
 func (p *Port) recordPeer(c net.Conn, reply *trivetpb.HelloReply) {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
 	if with, ok := p.Conns[socketOf(c)]; ok {
-		with.Incarnation, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
-		with.notices = reply.ProgressNotices
+		with.Incarnation, with.Met, with.Proof = reply.Incarnation, true, proofOf(c)
 		p.Conns[socketOf(c)] = with
 	}
 }

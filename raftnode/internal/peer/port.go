@@ -34,8 +34,8 @@ type Port struct {
 	Address func(id string) (string, error)
 	// Serve handles a stream of peer requests until the connection closes.
 	Serve func(from Caller, c net.Conn)
-	// ServeAppends handles a stream of entries (DialAppends) until the connection closes. If it is nil, raft's
-	// transport receives the entries.
+	// ServeAppends handles a stream of entries (DialAppends) until the connection closes. It must be set
+	// before the port accepts connections.
 	ServeAppends func(from Caller, c net.Conn)
 	// Members identifies this member and authorizes peers. Nil accepts every peer that Address knows.
 	Members Members
@@ -91,10 +91,6 @@ type Conn struct {
 	unlisted bool
 	// Met is true once the handshake is complete and the data directory is known.
 	Met bool
-	// appendFrames is set if the called peer serves streams of entries.
-	appendFrames bool
-	// notices is set if the called peer can report its progress (progress.go).
-	notices bool
 	// address is the address that was dialed, or that an incoming peer announced.
 	address string
 	// requestsSince is when an incoming stream of peer requests began; zero for any other connection.
@@ -293,8 +289,8 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 			refused = fmt.Sprintf("the membership just changed, and %s may no longer be a member", hello.From)
 		}
 	}
-	reply.Refused, reply.AppendFrames = refused, refused == "" && p.ServeAppends != nil
-	reply.ProgressNotices = reply.AppendFrames
+	reply.Refused = refused
+	reply.AppendFrames, reply.ProgressNotices = refused == "", refused == "" // release 0.9 uses neither unless it is offered
 	if err := writeHello(c, &reply); err != nil {
 		return c, 0, Caller{}, err
 	}

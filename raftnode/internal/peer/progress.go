@@ -12,7 +12,7 @@ import (
 // A wait on a peer ends when it stops making progress, however long the transfer takes.
 //
 // The receiver of a request sees progress as arriving bytes. The sender cannot: its kernel buffers megabytes, and a frozen
-// process still acknowledges packets. So it may begin a Raft stream with
+// process still acknowledges packets. So it begins a stream for entries or a snapshot with
 //
 //	1 byte   beginNotices
 //	2 bytes  an interval in milliseconds, big endian
@@ -28,19 +28,12 @@ const (
 	// unblockedBytes is the largest request that always fits into an empty socket buffer, so that writing it
 	// cannot block.
 	unblockedBytes = 8 << 10
-	// For a peer that sends no notices, a request is allowed one additional timeout period for each
-	// bytesPerLimit of its size.
-	bytesPerLimit = 1 << 20
 )
 
 // Exchange is the calling end of a Raft stream, for requests of any size. One goroutine writes a request, and then reads
 // its response. After an error, it must close the Exchange.
 type Exchange struct {
 	net.Conn
-	// Notices reports whether the peer sends progress notices. Earlier releases do not.
-	Notices bool
-	// Frames is true if the peer's Port.ServeAppends serves the stream, and false if raft's transport does.
-	Frames bool
 	// OnNotice is called for each notice, and ends the wait if it returns an error. Change it only between requests.
 	OnNotice func() error
 
@@ -53,14 +46,14 @@ type Exchange struct {
 // Write sends part of a request.
 func (e *Exchange) Write(b []byte) (int, error) {
 	switch e.sent += len(b); {
-	case !e.Notices || e.sent <= unblockedBytes:
-		e.SetWriteDeadline(e.deadline(len(b)))
+	case e.sent <= unblockedBytes:
+		e.SetWriteDeadline(time.Now().Add(e.limit))
 	case e.listening == nil:
 		e.SetWriteDeadline(time.Time{})
 		listening := make(chan error, 1)
 		e.listening = listening
 		go func() {
-			err := e.awaitResponse(0)
+			err := e.awaitResponse()
 			e.SetWriteDeadline(time.Now()) // unblock Write: the rest of the request is no longer needed
 			listening <- err
 		}()
@@ -82,7 +75,7 @@ func (e *Exchange) Read(b []byte) (n int, err error) {
 	case e.listening != nil:
 		err = e.joinListener()
 	case sent > 0:
-		err = e.awaitResponse(sent)
+		err = e.awaitResponse()
 	}
 	if err != nil {
 		return 0, err
@@ -104,17 +97,10 @@ func (e *Exchange) joinListener() error {
 	return <-e.listening
 }
 
-func (e *Exchange) deadline(bytes int) time.Time {
-	if e.Notices {
-		bytes = 0
-	}
-	return time.Now().Add(e.limit * time.Duration(1+bytes/bytesPerLimit))
-}
-
 // awaitResponse consumes notices until the response begins.
-func (e *Exchange) awaitResponse(sent int) error {
+func (e *Exchange) awaitResponse() error {
 	for {
-		e.SetReadDeadline(e.deadline(sent))
+		e.SetReadDeadline(time.Now().Add(e.limit))
 		b, err := e.r.ReadByte()
 		if err != nil {
 			return err

@@ -55,38 +55,26 @@ const beginAppends = 'A'
 
 // DialAppends opens a stream for entries, on which a request fails once it has made no progress for timeout.
 func (s RaftStreams) DialAppends(id string, timeout time.Duration) (*Exchange, error) {
-	return s.dialExchange(id, timeout, timeout, true)
+	return s.dialExchange(id, timeout, timeout, beginAppends)
 }
 
 // DialSnapshot opens a stream to raft's transport, on which a request fails once it has made no progress for stall.
 func (s RaftStreams) DialSnapshot(id string, timeout, stall time.Duration) (*Exchange, error) {
-	return s.dialExchange(id, timeout, stall, false)
+	return s.dialExchange(id, timeout, stall)
 }
 
-func (s RaftStreams) dialExchange(id string, timeout, stall time.Duration, appends bool) (*Exchange, error) {
+// dialExchange opens a stream with notices, and then writes begin.
+func (s RaftStreams) dialExchange(id string, timeout, stall time.Duration, begin ...byte) (*Exchange, error) {
 	c, err := s.Dial(raft.ServerAddress(id), timeout)
 	if err != nil {
 		return nil, err
 	}
-	s.Mu.Lock()
-	with := s.Conns[socketOf(c.(trackedConn).Conn)]
-	s.Mu.Unlock()
-	e := &Exchange{Conn: c, Notices: with.notices, Frames: appends && with.appendFrames, r: bufio.NewReaderSize(c, 256), limit: stall}
-	var prefix []byte
-	if e.Notices {
-		prefix = noticesPrefix(timeout / 8)
+	c.SetWriteDeadline(time.Now().Add(timeout))
+	if _, err := c.Write(append(noticesPrefix(timeout/8), begin...)); err != nil {
+		c.Close()
+		return nil, err
 	}
-	if e.Frames {
-		prefix = append(prefix, beginAppends)
-	}
-	if len(prefix) > 0 {
-		c.SetWriteDeadline(time.Now().Add(timeout))
-		if _, err := c.Write(prefix); err != nil {
-			c.Close()
-			return nil, err
-		}
-	}
-	return e, nil
+	return &Exchange{Conn: c, r: bufio.NewReaderSize(c, 256), limit: stall}, nil
 }
 
 // serveRaft reads the first bytes of a Raft stream, and passes it to ServeAppends or to raft's transport.
@@ -105,7 +93,7 @@ func (p *Port) serveRaft(from Caller, c net.Conn) {
 		return
 	}
 	var served net.Conn = trackedConn{c, p, from.ID}
-	appends := first[0] == beginAppends && p.ServeAppends != nil
+	appends := first[0] == beginAppends
 	if !appends {
 		served = &unread{served, first}
 	}

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"sync"
-	"syscall"
 
 	"trivet/internal/certs"
 	"trivet/internal/tlsconn"
@@ -85,10 +84,6 @@ const recordHandshake = 0x16
 // errNoTLS means that the peer responded to a TLS handshake in plaintext, because it has no certificate.
 var errNoTLS = errors.New("it does not use TLS")
 
-// errMaybeNoTLS means that the peer closed the connection during the TLS handshake, as versions without TLS
-// support do.
-var errMaybeNoTLS = errors.New("the connection was closed in the TLS handshake")
-
 // errDistrusted reports that a dialed peer cannot prove that it is the intended member.
 type errDistrusted struct{ why string }
 
@@ -113,8 +108,6 @@ func (p *Port) dialTLS(socket net.Conn, id string) (net.Conn, error) {
 		return c, nil
 	case errors.As(err, &header):
 		return nil, errNoTLS
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return nil, fmt.Errorf("%w: %w", errMaybeNoTLS, err)
 	}
 	return nil, err
 }

@@ -33,9 +33,8 @@ import (
 //
 //   - The member was added before it first ran. It does not vote until it has joined, which records its
 //     incarnation.
-//   - The configuration is from a version without incarnations. Such versions cannot parse the longer forms, so
-//     those are written only from LevelIncarnations on, or at a bootstrap whose members all support it
-//     (raftnode/bootstrap.go). Each member then has its own recorded (raftnode/reconcile.go).
+//   - The configuration is from a version without incarnations. Each member then has its own recorded
+//     (raftnode/reconcile.go).
 //
 // Until then, any incarnation counts that did not join after the caller's configuration (errIncarnationTooNew
 // in raftnode). That is weaker, so removed directories must not be restarted during such an upgrade. A wiped

@@ -11,8 +11,8 @@ import (
 // that key authenticates it, whatever certificate a peer presents. The certificate's validity period is
 // ignored, so a member can return after a year offline. Removing the member removes its pin.
 //
-// A member has no pin until the cluster reaches LevelKeys and the member runs with a certificate. It then
-// requests its own (raftnode/reconcile.go). Until then, the cluster's CA authenticates it (raftnode/secure.go).
+// A member has no pin until it runs with a certificate. It then requests its own (raftnode/reconcile.go).
+// Until then, the cluster's CA authenticates it (raftnode/secure.go).
 
 // isKey reports whether s is a valid pin: a SHA-256 hash in lowercase hex.
 func isKey(s string) bool {

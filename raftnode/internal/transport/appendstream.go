@@ -30,7 +30,7 @@ type appendStreams struct {
 // stream may lead to a process that has since died.
 type appendStream struct {
 	*peer.Exchange
-	appendCodec
+	frameCodec
 	term uint64
 }
 
@@ -40,7 +40,7 @@ func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raf
 	if err != nil {
 		return err
 	}
-	r.trackProgress(s.Exchange)
+	s.OnNotice = r.advanced
 	if err = s.send(req); err == nil {
 		err = s.receive(resp)
 	}
@@ -64,13 +64,10 @@ func (a *appendStreams) take(id raft.ServerID, term uint64) (*appendStream, erro
 	}
 	a.forgetFormerMembers()
 	conn, err := peer.RaftStreams{Port: a.port}.DialAppends(string(id), a.timeout)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case conn.Frames:
-		return &appendStream{conn, frameCodec{peer.NewFrames(conn)}, term}, nil
 	}
-	return &appendStream{conn, newMsgpackCodec(conn), term}, nil
+	return &appendStream{conn, frameCodec{peer.NewFrames(conn)}, term}, nil
 }
 
 // swap makes s the idle stream to a follower, and returns the previous one. Either may be nil.

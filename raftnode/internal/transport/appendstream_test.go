@@ -14,20 +14,12 @@ import (
 	"trivet/raftnode/internal/memdisk"
 )
 
-// inBothCodecs runs f with a leader and a follower, once with each codec.
-func inBothCodecs(t *testing.T, f func(t *testing.T, leader, follower *Transport)) {
-	for name, codec := range map[string]appendCodec{"frames": frameCodec{}, "msgpack": msgpackCodec{}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n1, n2 := heartbeatPair(t)
-				if name == "msgpack" {
-					n1.appends.port.ServeAppends = nil
-				}
-				f(t, n2, n1)
-				require.IsType(t, codec, n2.appends.idle["n1"].appendCodec)
-			})
-		})
-	}
+// withPair runs f with a leader and a follower.
+func withPair(t *testing.T, f func(t *testing.T, leader, follower *Transport)) {
+	synctest.Test(t, func(t *testing.T) {
+		n1, n2 := heartbeatPair(t)
+		f(t, n2, n1)
+	})
 }
 
 // sending sends a request to n1, and returns a channel for its outcome.
@@ -48,8 +40,8 @@ func request(term uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 	}
 }
 
-func TestAppendEntriesRequestsAndResponsesRoundTripInBothCodecs(t *testing.T) {
-	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+func TestAppendEntriesRequestsAndResponsesRoundTrip(t *testing.T) {
+	withPair(t, func(t *testing.T, leader, follower *Transport) {
 		dated := memdisk.Entry(11, 5, 5, "c")
 		dated.Type, dated.AppendedAt = raft.LogConfiguration, time.Unix(1_800_000_000, 7).UTC()
 		var got, want []any
@@ -67,7 +59,7 @@ func TestAppendEntriesRequestsAndResponsesRoundTripInBothCodecs(t *testing.T) {
 }
 
 func TestLateResponseIsNeverMatchedToAnotherRequest(t *testing.T) {
-	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+	withPair(t, func(t *testing.T, leader, follower *Transport) {
 		outcome := sending(leader, 5)
 		rpc := <-follower.Consumer()
 		rpc.Respond(nil, errors.New("it cannot"))
@@ -91,7 +83,7 @@ func TestLateResponseIsNeverMatchedToAnotherRequest(t *testing.T) {
 
 // A fault that silenced both connections would otherwise cost their two timeouts, one after the other.
 func TestEntriesUseANewConnectionAfterASnapshotHasFailed(t *testing.T) {
-	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+	withPair(t, func(t *testing.T, leader, follower *Transport) {
 		streamOfAnAppend := func() *appendStream {
 			outcome := sending(leader, 5)
 			rpc := <-follower.Consumer()
@@ -108,7 +100,7 @@ func TestEntriesUseANewConnectionAfterASnapshotHasFailed(t *testing.T) {
 
 // The entry was queued before the request came, as by a request that was lost, or when the follower led.
 func TestAppendAckWaitsForTheLeadersAndFollowersSyncs(t *testing.T) {
-	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+	withPair(t, func(t *testing.T, leader, follower *Transport) {
 		for _, slow := range []*Transport{leader, follower} {
 			hang := make(chan struct{})
 			slow.log.Inner.(*memdisk.Disk).Hang = hang
@@ -132,7 +124,7 @@ func TestAppendAckWaitsForTheLeadersAndFollowersSyncs(t *testing.T) {
 
 // raft never sees a commit index beyond the request. HeardCommit does, but only with the frame codec.
 func TestCommitIndexPassedToRaftIsCappedAtTheRequestsLastEntry(t *testing.T) {
-	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+	withPair(t, func(t *testing.T, leader, follower *Transport) {
 		req, sent := request(5), make(chan error, 1)
 		req.LeaderCommitIndex = 50
 		go func() { sent <- leader.AppendEntries("n1", "", req, &raft.AppendEntriesResponse{}) }()
@@ -140,10 +132,6 @@ func TestCommitIndexPassedToRaftIsCappedAtTheRequestsLastEntry(t *testing.T) {
 		require.EqualValues(t, 9, rpc.Command.(*raft.AppendEntriesRequest).LeaderCommitIndex)
 		rpc.Respond(&raft.AppendEntriesResponse{}, nil)
 		require.NoError(t, <-sent)
-		want := 50
-		if follower.appends.port.ServeAppends == nil {
-			want = 9
-		}
-		require.EqualValues(t, want, follower.HeardCommit())
+		require.EqualValues(t, 50, follower.HeardCommit())
 	})
 }

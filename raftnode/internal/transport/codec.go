@@ -14,13 +14,6 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// appendCodec encodes a leader's requests on a connection, and decodes the responses.
-type appendCodec interface {
-	send(*raft.AppendEntriesRequest) error
-	// receive fails if the connection does, or if the follower returned an error.
-	receive(*raft.AppendEntriesResponse) error
-}
-
 // frameCodec encodes requests as protobuf frames, with generated code. raft's own encoding uses reflection and
 // field names, which accounts for a tenth of a small entry's cost.
 type frameCodec struct{ frames *peer.Frames }
@@ -39,6 +32,7 @@ func (c frameCodec) send(req *raft.AppendEntriesRequest) error {
 	return c.frames.Write(m)
 }
 
+// receive fails if the connection does, or if the follower returned an error.
 func (c frameCodec) receive(resp *raft.AppendEntriesResponse) error {
 	var m trivetpb.AppendReply
 	if err := c.frames.Read(&m); err != nil {
@@ -79,53 +73,29 @@ func (c frameCodec) sendReply(resp *raft.AppendEntriesResponse, err error) error
 	return c.frames.Write(&trivetpb.AppendReply{Term: resp.Term, LastIndex: resp.LastLog, Success: resp.Success, NoRetryBackoff: resp.NoRetryBackoff})
 }
 
-// msgpackCodec sends what raft's own transport would. It carries snapshots, and entries for followers of the first release.
-type msgpackCodec struct {
-	w   *bufio.Writer
-	enc *codec.Encoder
-	dec *codec.Decoder
-}
+// rpcInstallSnapshot is the type byte that raft's transport sends before a snapshot.
+const rpcInstallSnapshot = 2
 
-// The type bytes that raft's transport sends before each message.
-const rpcAppendEntries, rpcInstallSnapshot = 0, 2
-
-func newMsgpackCodec(conn net.Conn) msgpackCodec {
+// exchangeSnapshot sends a snapshot as raft's own transport would, in MessagePack, and reads the response.
+func exchangeSnapshot(conn net.Conn, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	w := bufio.NewWriterSize(conn, 64<<10)
-	return msgpackCodec{w, codec.NewEncoder(w, &codec.MsgpackHandle{}), codec.NewDecoder(bufio.NewReader(conn), &codec.MsgpackHandle{})}
-}
-
-func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
-	boundCommit(req)                // followers of the first release rely on the sender for this
-	c.w.WriteByte(rpcAppendEntries) // Flush reports any error
-	if err := c.enc.Encode(req); err != nil {
+	w.WriteByte(rpcInstallSnapshot) // Flush reports any error
+	if err := codec.NewEncoder(w, &codec.MsgpackHandle{}).Encode(req); err != nil {
 		return err
 	}
-	return c.w.Flush()
-}
-
-func (c msgpackCodec) receive(resp *raft.AppendEntriesResponse) error { return c.decode(resp) }
-
-func (c msgpackCodec) installSnapshot(req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	c.w.WriteByte(rpcInstallSnapshot)
-	if err := c.enc.Encode(req); err != nil {
+	if _, err := io.CopyN(w, data, req.Size); err != nil {
 		return err
 	}
-	if _, err := io.CopyN(c.w, data, req.Size); err != nil {
+	if err := w.Flush(); err != nil {
 		return err
 	}
-	if err := c.w.Flush(); err != nil {
-		return err
-	}
-	return c.decode(resp)
-}
-
-func (c msgpackCodec) decode(resp raft.WithRPCHeader) error {
+	dec := codec.NewDecoder(bufio.NewReader(conn), &codec.MsgpackHandle{})
 	var failure string
-	if err := c.dec.Decode(&failure); err != nil {
+	if err := dec.Decode(&failure); err != nil {
 		return err
 	}
 	if failure != "" {
 		return errors.New(failure)
 	}
-	return c.dec.Decode(resp)
+	return dec.Decode(resp)
 }

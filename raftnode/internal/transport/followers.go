@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
 
@@ -22,7 +21,7 @@ type followers struct {
 }
 
 type follower struct {
-	// heard is when the request in flight began or last made progress; zero if there is none, or its progress is unknown.
+	// heard is when the request in flight began or last made progress; zero if there is none.
 	heard time.Time
 	// err is why the last attempt failed. It is cleared when the follower responds to entries, or when a
 	// snapshot transfer begins. Heartbeats do not affect it.
@@ -191,14 +190,6 @@ func (r call) advanced() error {
 	}
 	r.update(func(f *follower) { f.heard = time.Now() })
 	return nil
-}
-
-// trackProgress makes the stream's progress notices update the follower's record. If the follower's release
-// sends no notices, its progress becomes unknown, because its silence may only be a slow disk.
-func (r call) trackProgress(e *peer.Exchange) {
-	if e.OnNotice = r.advanced; !e.Notices {
-		r.end()
-	}
 }
 
 func (r call) failed(err error) {

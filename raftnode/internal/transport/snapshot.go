@@ -46,8 +46,8 @@ func (t *Transport) sendSnapshot(r call, req *raft.InstallSnapshotRequest, resp 
 	}
 	defer conn.Close()
 	r.update(func(f *follower) { *f = follower{heard: time.Now(), base: req.LastLogIndex} })
-	r.trackProgress(conn)
-	return newMsgpackCodec(conn).installSnapshot(req, resp, data)
+	conn.OnNotice = r.advanced
+	return exchangeSnapshot(conn, req, resp, data)
 }
 
 // dialForSnapshot opens a stream for a snapshot. Like AppendEntries, it retries to avoid raft's long backoff,

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"trivet/internal/logstream"
-	"trivet/internal/sizing"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -63,7 +62,7 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	if err != nil {
 		return false, applyError(e, err)
 	}
-	if !c.state.MayBeOverdue(entry.UnixMs) && c.state.Revision()+maxRevisions(entry) <= c.to.Revision {
+	if !c.state.MayBeOverdue(entry.UnixMs) && c.state.Revision()+store.MaxRevisions(entry) <= c.to.Revision {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}
@@ -106,17 +105,6 @@ func (c *cutter) included(index uint64, entry *trivetpb.Entry, results []*trivet
 		}
 	}
 	return len(results)
-}
-
-// maxRevisions returns an upper bound on how far an entry advances the revision, provided that no expiry is
-// overdue when it is applied.
-func maxRevisions(entry *trivetpb.Entry) uint64 {
-	for _, command := range entry.Commands {
-		if level, _ := store.LevelOf(command); command.GetOp() == nil || level >= store.LevelDated {
-			return 1 << 62 // may advance the revision by any amount, as lease expiry or a restore can
-		}
-	}
-	return uint64(len(entry.Commands)) + 1 // one extra revision may delete the remaining keys of jobs
 }
 
 // cutCopy builds the state at a point inside an entry, from a copy of the state that was saved before that
@@ -202,10 +190,7 @@ func (c *cutter) visit(use func(*store.View) error) (Restored, error) {
 	}
 	err := use(c.view)
 	r.Index, r.Revision, r.Keys, r.Ancestor = c.stats.Index, c.stats.Revision, c.stats.Keys, c.ancestor
-	r.DataBytes, r.ReservedBytes, r.HeapBytes = c.stats.Bytes, c.stats.ReservedBytes, c.heapBytes
-	if c.stats.Settings.Level < store.LevelReserve {
-		r.ReservedBytes = sizing.UnknownReserve
-	}
+	r.DataBytes, r.ReservedBytes, r.HeapBytes = c.stats.Bytes, c.stats.Reserve(), c.heapBytes
 	return r, err
 }
 

@@ -21,7 +21,7 @@ func TestRestoreStopsAtTheExactRevisionIfKeysExpireWithinALogEntry(t *testing.T)
 	for _, more := range [][]*trivetpb.Command{nil, {put("late", "")}} {
 		state := store.New()
 		_, err := state.Apply(1, &trivetpb.Entry{Commands: []*trivetpb.Command{
-			{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.LevelDated}}}},
+			{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.Level}}}},
 			{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{
 				Name: "email", Prefix: []byte("users/"), Unique: true, Fields: []*trivetpb.IndexField{{Field: "/email"}},
 			}}},
@@ -59,7 +59,7 @@ func TestRestoreDoesNotApplyKeyExpiriesAfterTheRequestedRevision(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			state := store.New()
 			results, err := state.Apply(1, &trivetpb.Entry{Commands: []*trivetpb.Command{
-				{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.LevelDated}}}},
+				{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.Level}}}},
 				retried, datedPut("early", "", 5),
 			}})
 			require.NoError(t, err)

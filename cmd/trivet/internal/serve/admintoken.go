@@ -113,8 +113,7 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 	adopted := "" // prevents re-adding a revoked token if the file cannot be removed
 	for {
 		pause := time.Second
-		// Members of earlier versions would halt on a token command.
-		if node.Store().Level() >= store.LevelTokens {
+		if node.Store().Level() >= store.MinLevel { // these proposals bypass the gate
 			if first != nil && adoptFirst(ctx, node, first, log, added) {
 				first = nil
 			}

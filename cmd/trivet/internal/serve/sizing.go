@@ -79,7 +79,6 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 	}
 	cfg.SnapshotBytes = int64(f.snapshotBytes.Size)
 	cfg.Quota, cfg.Sizing = sizing.MaxQuota, &raftnode.Sizing{MemoryBytes: memlimit.Own(), MaxMemoryBytes: memlimit.Max(), HistoryBytes: uint64(f.historyBytes.Size)}
-	cfg.Sizing.UpgradeMemoryBytes = memlimit.OwnWithoutHigh()
 	switch {
 	case f.quota.fixed:
 		cfg.Quota, cfg.Sizing.Quota = uint64(f.quota.Size), raftnode.QuotaFixed
