@@ -25,8 +25,12 @@ func TestRollbackOfAHeldUpgrade(t *testing.T) {
 	if released == "" || current == "" {
 		t.Skip("needs BINARY_OLD and BINARY_NEW; run make compat")
 	}
-	for _, logStore := range []string{"wal", "boltdb"} {
-		t.Run(logStore, func(t *testing.T) { testRollback(t, released, current, logStore) })
+	// The release starts at its highest level in one run, and holds the lowest that this version serves in the other.
+	for logStore, hold := range map[string]int{"wal": store.MinLevel, "boltdb": 0} {
+		t.Run(logStore, func(t *testing.T) {
+			t.Setenv("TRIVET_HOLD_LEVEL", strconv.Itoa(hold))
+			testRollback(t, released, current, logStore)
+		})
 	}
 }
 
@@ -44,6 +48,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.load = startRollingLoad(t, cfg)
 	c.load.enough(t, 500)
 	level := c.metric(0, "trivet_state_level")
+	t.Log("the release is at level", level)
 	c.archive()
 
 	t.Setenv("TRIVET_HOLD_LEVEL", level)
@@ -52,11 +57,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.cli("token", "create", "held", "--read", "held/")
 	c.cli("put", "held/key", "value", "--ttl", "1h")
 	c.cli("pool", "create", "held")
-	heldLevel, err := strconv.Atoi(level)
-	require.NoError(t, err)
-	if heldLevel >= 8 {
-		c.writeLevel8()
-	}
+	c.writeRules()
 	lock, err := c.load.clients[0].Lock(t.Context(), "held")
 	require.NoError(t, err)
 	c.replace(2)
@@ -74,9 +75,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.requireLevel(level)
 	require.Equal(t, "value", c.cli("get", "held/key"))
 	require.Contains(t, c.cli("token", "list"), "held")
-	if heldLevel >= 8 {
-		c.requireLevel8()
-	}
+	c.requireRules()
 	require.NoError(t, lock.Unlock(t.Context()))
 	for _, name := range c.archives() {
 		c.cli("backup", "verify", "--all", "--from", "archive", "--cluster", name)
@@ -135,8 +134,8 @@ func (c *upgradeCluster) requireLevel(level string) {
 	}
 }
 
-// writeLevel8 creates a deadline, a job group, an array index and a prefix quota.
-func (c *upgradeCluster) writeLevel8() {
+// writeRules creates a deadline, a job group, an array index and a prefix quota.
+func (c *upgradeCluster) writeRules() {
 	c.cli("quota", "set", "held/tagged/", "1MiB")
 	c.cli("put", "held/tagged/a", `{"tags":["x","y"]}`, "--expires-at", time.Now().Add(time.Hour).Format(time.RFC3339))
 	c.cli("index", "create", "held", "--prefix", "held/tagged/", "--field", "/tags", "--each", "/tags")
@@ -144,8 +143,8 @@ func (c *upgradeCluster) writeLevel8() {
 	c.cli("queue", "enqueue", "held", "second", "--group", "g")
 }
 
-// requireLevel8 checks what writeLevel8 created.
-func (c *upgradeCluster) requireLevel8() {
+// requireRules checks what writeRules created.
+func (c *upgradeCluster) requireRules() {
 	require.Contains(c.t, c.cli("quota", "list"), "held/tagged/")
 	require.Contains(c.t, c.cli("index", "query", "held", "y"), "held/tagged/a")
 	require.Contains(c.t, c.cli("queue", "status", "held", "--json"), `"blocked":1`)
