@@ -4,8 +4,9 @@
 // # Embedding
 //
 // A program that embeds a member needs [Open], [Config], [Node.Ready] and [Node.Close]. It reads with
-// [Node.AwaitRead] followed by [Node.Store], and writes with package client or [Node.Propose]. Most other names
-// are exported for packages httpapi and etcdapi, and for the CLI.
+// [Node.AwaitRead] followed by [Node.Store], and writes with package client, through package httpapi. docs/stability.md
+// lists the names that such a program can rely on. The others, including [Node.Propose], are exported for
+// Trivet's own packages and may change in any release.
 //
 // # Guarantees
 //
