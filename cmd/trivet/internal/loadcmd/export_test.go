@@ -92,7 +92,7 @@ func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
 			require.Equal(t, item.Lease != 0, got[key].Lease != 0, "%s: %q", format, key)
 		}
 	}
-	require.Contains(t, s.load(cli.ExitUsage, `{"trivet_key":"a","trivet_value64":"?"}`, "--key {trivet_key}"), "expected base64")
+	require.Contains(t, s.load(cli.ExitUsage, `{"trivet_key64":"/w==","trivet_value64":"?"}`, "--key {trivet_key}"), "expected base64")
 	require.Contains(t, s.load(0, "trivet_key,a,trivet_value\n\"k\",\"1\",\"\"\n", "--key {trivet_key}"), "in place of the other columns")
 }
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
@@ -29,6 +30,7 @@ type converter struct {
 	expiryColumn string
 	warn         kvfile.WarnFunc
 	rowLine      int
+	isJSON       bool // the file is JSON, not a table
 	// numbers has a parser for each column with a declared type. Only Integer and Decimal columns use theirs.
 	numbers map[string]*numberParser
 }
@@ -88,7 +90,7 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 			c.warn(c.rowLine, "stored the blank "+ValueColumn+" in place of the other columns: if the row is a document, leave that field empty and unquoted")
 		}
 	}
-	if value := jsonobj.Lookup(members, Value64Column); !isEmpty(value) {
+	if value := jsonobj.Lookup(members, Value64Column); !isEmpty(value) && !c.isField(members, Value64Column) {
 		if source, err = decodeBase64(Value64Column, value); err != nil {
 			return Row{}, err
 		}
@@ -99,7 +101,7 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	}
 	document := append(make([]byte, 0, size), '{')
 	for _, m := range members {
-		if c.omits(m.Name) {
+		if c.omit[m.Name] || isReserved(m.Name) && !c.isField(members, m.Name) {
 			continue
 		}
 		if len(document) > 1 {
@@ -109,6 +111,26 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	}
 	row.Value = append(document, '}')
 	return row, jsonobj.CheckDocument(row.Value)
+}
+
+// isField reports whether a reserved name is a field of the row's document. Exports up to release 0.8 can have fields
+// named like Key64Column and Value64Column. Later ones use the first only in place of KeyColumn, and the second only
+// for a value that is not UTF-8, in a row without fields.
+func (c *converter) isField(members []jsonobj.Member, name string) bool {
+	if name != Key64Column && name != Value64Column || isEmpty(scalar(members, KeyColumn)) {
+		return false
+	}
+	value := jsonobj.Lookup(members, name)
+	if isEmpty(value) { // a table has the column in all rows if one row needs it
+		return c.isJSON && string(value) != "null"
+	}
+	if name == Key64Column {
+		return true
+	}
+	decoded, err := decodeBase64(name, value)
+	return err != nil || utf8.Valid(decoded) || slices.ContainsFunc(members, func(m jsonobj.Member) bool {
+		return (m.Name == Key64Column || !c.omits(m.Name)) && !isEmpty(m.Value)
+	})
 }
 
 // setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both columns. Unless the

@@ -20,6 +20,7 @@ import (
 // readJSON reads a sequence of objects, or of arrays of objects.
 func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
 	c := newConverter(o, true, o.spellInJSON, warn)
+	c.isJSON = true
 	c.addPointers()
 	r := valueReader{in: in, line: 1}
 	unseen := o.named()

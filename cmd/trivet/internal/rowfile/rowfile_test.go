@@ -223,3 +223,17 @@ func TestCellsThatASpreadsheetWouldConvertGetALeadingApostrophe(t *testing.T) {
 func TestSpreadsheetTotalsRowCausesAWarning(t *testing.T) {
 	require.Contains(t, read("id,n\n1,2\nTotal:,2\n", Options{}), "3 warning: this looks like a row of totals")
 }
+
+func TestFieldsNamedLikeTheBase64ColumnsLoadWhole(t *testing.T) {
+	o := Options{Key: mustTemplate("{trivet_key}")}
+	for _, fields := range []string{
+		`"name":"ann","trivet_value64":"aGk="`, `"name":"ann","trivet_value64":"/w=="`, `"trivet_value64":"aGk="`,
+		`"trivet_value64":"?"`, `"trivet_value64":7`, `"trivet_value64":""`, `"trivet_key64":"/w=="`,
+		`"trivet_key64":"/w==","trivet_value64":"/w=="`,
+	} {
+		require.Equal(t, "1 k {"+fields+"}\n", read(`{"trivet_key":"k",`+fields+"}\n", o))
+	}
+	require.Equal(t, "2 k {\"trivet_key64\":\"/w==\",\"name\":\"ann\",\"trivet_value64\":\"aGk=\"}\n3 l {\"name\":\"bob\"}\n4 m \xff\n5 \xff hi\n",
+		read("trivet_key,trivet_key64,name,trivet_value64\nk,/w==,ann,aGk=\nl,,bob,\nm,,,/w==\n,/w==,,aGk=\n", o))
+	require.Equal(t, "1 u/1 hi\n", read(`{"id":1,"trivet_value64":"aGk="}`, Options{}), "only an export can have such fields")
+}
