@@ -104,7 +104,7 @@ demo-shop: trivet ## run the example shop under load, kill an instance, the lead
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/examples tools/scripts/compat/packages tools/scripts/compat/run tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/examples tools/scripts/compat/packages tools/scripts/compat/run tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-stored tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -198,7 +198,7 @@ compat: ## check that the previous release's documented programs still work, and
 	tools/scripts/compat/run $(ARGS)
 
 .PHONY: sdk-check
-sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
+sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests stored packages scenarios")
 	GO=$(GO) STATICCHECK=$(STATICCHECK) tools/scripts/sdk-check $(ARGS)
 
 .PHONY: ui-check

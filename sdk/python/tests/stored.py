@@ -1,17 +1,24 @@
-"""Run by tools/scripts/compat/adapters: "write" with the package of a release, and then "read" with today's."""
+"""Run by tools/scripts/sdk-stored: "write RELEASE" with the package of that release, and "read RELEASE" with today's."""
 
 import sys
+import threading
+from datetime import timedelta
 
 import django
 from django.conf import settings
 from django.core.cache import cache
+
+import trivet
+
+action, release = sys.argv[1:]
+YEAR = timedelta(days=365)
 
 settings.configure(SECRET_KEY="compat", CACHES={"default": {"BACKEND": "trivet.django.cache.TrivetCache"}})
 django.setup()
 
 from trivet.django.sessions import SessionStore  # noqa: E402 (it needs the settings)
 
-if sys.argv[1] == "write":
+if action == "write":
     session = SessionStore()
     session.update({"_auth_user_id": "7", "cart": ["mug"]})
     session.save()
@@ -23,3 +30,19 @@ else:
     assert SessionStore(key)["cart"] == ["mug"]
     SessionStore().delete_all_of("7")
     assert not SessionStore().exists(key), "the session has survived a logout everywhere"
+
+
+def deposit(_: list[object]) -> tuple[list[int], dict[str, int]]:
+    assert action == "write", "the update ran again"
+    return [5], {"balance": 5}
+
+
+with trivet.Client() as client:
+    stop = threading.Event()
+    threading.Timer(1, stop.set).start()
+    client.every("python-report", 50 * YEAR, stop=stop)
+    assert client.request("GET", "/v1/queues/python-report")["ready"] == 1, "a period must have one job"
+
+    if release != "0.7":  # it had no update_once
+        once = trivet.Once("python-requests/", "key", "deposit 5", YEAR)
+        assert client.update_once(once, ["python-account"], deposit) == {"balance": 5}
