@@ -43,13 +43,12 @@ last revision to --from and expect that revision's events again.
 standard input. It sets TRIVET_EVENT (put, delete, expired, item or reset),
 TRIVET_KEY, TRIVET_KEY64 (base64), TRIVET_MOD_REVISION and TRIVET_VALUE.
 TRIVET_KEY and TRIVET_VALUE are omitted if they contain a NUL byte or exceed 64
-KiB. A failed command is reported and the watch continues, unless standard
-output is a broken pipe (exit status 141). On Linux, leftover child processes
-receive SIGTERM when the watch exits and SIGKILL 10s later, unless they have
-called setsid.
+KiB. On Linux, leftover child processes receive SIGTERM when the watch exits and
+SIGKILL 10s later, unless they have called setsid.
 
-The exit status is 0 after Ctrl-C, and 3 if the revision has been compacted; in
-that case, restart with --initial.`,
+The exit status is 0 after Ctrl-C, and 1 if the command of --exec fails, or 141
+if standard output is then a broken pipe. It is 3 if the revision has been
+compacted; in that case, restart with --initial.`,
 		Example: `  trivet watch greeting
   trivet watch --prefix config/ --initial
   trivet watch --prefix jobs/ --exec 'echo "$TRIVET_EVENT $TRIVET_KEY"; cat'

@@ -48,8 +48,7 @@ func (w *watchExec) frame(ctx context.Context, f client.WatchFrame) error {
 	return nil
 }
 
-// run runs the command for one event. It returns an error only if the shell cannot start, or if the command
-// fails and standard output is a broken pipe. Other failures are printed.
+// run runs the command for one event. It returns an error if the command fails, so that no event is skipped.
 func (w *watchExec) run(ctx context.Context, l eventLine) error {
 	c := exec.CommandContext(ctx, "sh", "-c", w.command)
 	// Ctrl-C reaches the command through the terminal. Any other cancellation must be relayed.
@@ -70,7 +69,12 @@ func (w *watchExec) run(ctx context.Context, l eventLine) error {
 		if isBrokenPipe(w.cmd.OutOrStdout()) {
 			return &cli.ExitError{Status: 128 + int(syscall.SIGPIPE)} // like a watch without --exec, which dies of SIGPIPE
 		}
-		fmt.Fprintf(w.cmd.ErrOrStderr(), "trivet: --exec: %v, at %s of %s at revision %d\n", err, l.name, connect.Printable(l.item.Key), l.item.ModRevision)
+		resume := fmt.Sprint("--from ", l.item.ModRevision)
+		if l.name == "item" || l.name == "reset" {
+			resume = "--initial"
+		}
+		return cli.Failf(cli.ExitNo, "--exec: %v, at %s of %s at revision %d; to handle that event again, restart with %s",
+			err, l.name, connect.Printable(l.item.Key), l.item.ModRevision, resume)
 	}
 	proc.ReapOrphans() // also reaps the orphans of earlier commands
 	return nil
