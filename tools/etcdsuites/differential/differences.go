@@ -74,7 +74,7 @@ var limitDifferences = []Difference{
 var keyDifferences = []Difference{
 	{
 		Etcd:   "History is retained until it is compacted",
-		Trivet: "It is also compacted by age (`--history`), `--history-revisions` and `--history-bytes`. With `--auto-compact=false`, only the byte limit applies",
+		Trivet: "It is also compacted by `--history-bytes`. If you set `--history` or `--history-revisions`, both of those apply too",
 		Why:    "Memory use is bounded",
 	},
 	{

@@ -2,7 +2,6 @@ package serve
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -44,7 +43,7 @@ func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *s
 	// This goroutine is not joined, because a failed member must exit even if the disk hangs. Any record that
 	// is still queued has already been written to the main log.
 	go func() {
-		defer out.replace(nil)
+		defer out.replace(nil, false)
 		for {
 			select {
 			case <-stop:
@@ -68,15 +67,7 @@ func (f *process) auditedPrefixes() string {
 	for _, p := range f.auditPrefixes {
 		if p = strings.TrimSpace(p); p != "" {
 			prefixes = append(prefixes, p)
-		}
-	}
-	switch {
-	case len(prefixes) == 0:
-	case f.auditLog == "" && !f.log.Enabled(context.Background(), slog.LevelInfo):
-		f.log.Error("--audit-prefix records nothing at this --log-level: set --audit-log, or use the level info", "node", f.id)
-	default:
-		for _, p := range prefixes { // in a list, the text format would show "a/ b/" like two prefixes
-			f.log.Info("auditing writes", "node", f.id, "prefix", p)
+			f.log.Info("auditing writes", "node", f.id, "prefix", p) // in a list, the text format would show "a/ b/" like two prefixes
 		}
 	}
 	return strings.Join(prefixes, "\n")
@@ -119,27 +110,50 @@ func isInDirectory(path, dir string) bool {
 type auditFile struct {
 	mu   sync.Mutex
 	file *os.File
+	torn bool // the file ended in the middle of a line when it was opened
 }
 
 func (a *auditFile) open(path string) error {
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
-		a.replace(file)
+		a.replace(file, endsInTornLine(path))
 	}
 	return err
 }
 
-func (a *auditFile) replace(file *os.File) {
+// endsInTornLine reports whether a regular file lacks its last newline, as after a write to a full disk.
+func endsInTornLine(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return false
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return true // the member may only append, and an empty line does less harm than a lost record
+	}
+	defer file.Close()
+	var last [1]byte
+	_, err = file.ReadAt(last[:], info.Size()-1)
+	return err != nil || last[0] != '\n'
+}
+
+func (a *auditFile) replace(file *os.File, torn bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.file != nil {
 		a.file.Close()
 	}
-	a.file = file
+	a.file, a.torn = file, torn
 }
 
 func (a *auditFile) Write(p []byte) (int, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.torn {
+		if _, err := a.file.WriteString("\n"); err != nil {
+			return 0, err
+		}
+		a.torn = false
+	}
 	return a.file.Write(p)
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -63,4 +65,21 @@ func TestAuditRecordsAreKeptWhenTheLogQueueDropsOrdinaryLines(t *testing.T) {
 		require.Equal(t, 2, merged.Lines)
 		require.Equal(t, "/v1/tokens", merged.Path)
 	})
+}
+
+func TestTheFirstRecordAfterATornLineStartsANewLine(t *testing.T) {
+	for before, want := range map[string]string{"": "a\nb\n", "whole\n": "whole\na\nb\n", "to": "to\na\nb\n"} {
+		path := filepath.Join(t.TempDir(), "audit")
+		require.NoError(t, os.WriteFile(path, []byte(before), 0o600))
+		var file auditFile
+		require.NoError(t, file.open(path))
+		for _, record := range []string{"a\n", "b\n"} {
+			_, err := io.WriteString(&file, record)
+			require.NoError(t, err)
+		}
+		file.replace(nil, false)
+		got, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, want, string(got))
+	}
 }

@@ -158,6 +158,7 @@ and notifies systemd (Type=notify).`,
 		if cmd.Flags().Changed("max-value") {
 			f.explicitMaxValue = f.maxValue
 		}
+		f.keepHistoryForEtcd(cmd.Flags())
 		// Buffer two signals: the first starts a graceful shutdown, and the second aborts it.
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)

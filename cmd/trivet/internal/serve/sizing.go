@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,8 +58,16 @@ func (f *sizingFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions; the leader's history settings apply cluster-wide")
 	flags.Uint64Var(&f.historyRevisions, "history-revisions", store.DefaultHistoryRevisions, "maximum number of old revisions")
 	flags.Var(&f.historyBytes, "history-bytes", "maximum size of old revisions, up to 512MiB; auto follows the memory and disks of a quorum")
-	flags.BoolVar(&f.autoCompact, "auto-compact", true, "enforce --history and --history-revisions; if false, leave compaction to the clients, within --history-bytes")
+	flags.BoolVar(&f.autoCompact, "auto-compact", true, "enforce --history and --history-revisions; if false, leave compaction to the clients, within --history-bytes; with --etcd, it is false unless one of those two is set")
 	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log size that triggers a snapshot; auto is 256MiB, or less on a small machine; from 256MiB, it can grow to the size of the state")
+}
+
+// keepHistoryForEtcd leaves compaction to the clients, as etcd does, unless the operator has chosen otherwise. An etcd
+// client resumes a watch after its last event, so a quiet watch could not reconnect once that was compacted.
+func (f *sizingFlags) keepHistoryForEtcd(flags *pflag.FlagSet) {
+	if flags.Lookup("etcd").Value.String() != "" && !slices.ContainsFunc([]string{"auto-compact", "history", "history-revisions"}, flags.Changed) {
+		f.autoCompact = false
+	}
 }
 
 // apply checks the flags and copies them to cfg.
