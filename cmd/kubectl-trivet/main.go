@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"trivet/cmd/internal/repeatedflag"
 )
 
 func main() {
@@ -55,10 +58,11 @@ error says whether you can safely give up instead.`,
 		if c.timeout <= 0 {
 			return errors.New("--timeout must be positive")
 		}
-		return rejectEmptyFlags(cmd)
+		return cmp.Or(repeatedflag.Check(cmd), rejectEmptyFlags(cmd))
 	}
 	root.AddCommand(newCerts(c), newToken(c), newStatus(c), newExec(c), newScale(c), newReplace(c),
 		newBackups(c), newRestore(c), newRotateCA(c), newRecover(c))
+	repeatedflag.Track(root)
 	return root
 }
 

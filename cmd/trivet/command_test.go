@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"trivet/cmd/internal/repeatedflag"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 )
@@ -103,5 +106,67 @@ func TestIntegerFlagsWithLeadingZerosAreParsedAsDecimal(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, cmd.ParseFlags(args))
 		require.Equal(t, want, cmd.Flags().Lookup("revision").Value.String(), text)
+	}
+}
+
+func eachCommand(cmd *cobra.Command, visit func(*cobra.Command)) {
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		eachCommand(sub, visit)
+	}
+}
+
+func TestOnlyListsAndSwitchesCanBeRepeated(t *testing.T) {
+	refused := 0
+	eachCommand(newRoot(), func(listed *cobra.Command) {
+		listed.Flags().VisitAll(func(f *pflag.Flag) {
+			cmd, _, err := newRoot().Find(strings.Fields(listed.CommandPath())[1:])
+			require.NoError(t, err)
+			value := "--" + f.Name + "=" + cmp.Or(f.DefValue, map[string]string{"duration": "1s", "size": "1MiB", "mix": "get"}[f.Value.Type()], "1")
+			if cmd.ParseFlags([]string{value}) != nil {
+				return // a choice without a default
+			}
+			require.NoError(t, repeatedflag.Check(cmd))
+			require.NoError(t, cmd.ParseFlags([]string{value}))
+			if slices.Contains([]string{"bool", "stringSlice", "stringArray"}, f.Value.Type()) {
+				require.NoError(t, repeatedflag.Check(cmd))
+			} else {
+				require.ErrorContains(t, repeatedflag.Check(cmd), "takes one value", "%s %s", cmd.CommandPath(), value)
+				refused++
+			}
+		})
+	})
+	require.Greater(t, refused, 500)
+	var said bytes.Buffer
+	require.Equal(t, cli.ExitUsage, run(t.Context(), strings.Fields("delete --prefix a --prefix b --endpoints 127.0.0.1:1"), nil, &said, &said))
+	require.Contains(t, said.String(), "--prefix takes one value")
+	require.Zero(t, run(t.Context(), []string{"__complete", "list", "--limit", "1", "--"}, nil, &said, &said))
+	require.Contains(t, said.String(), "--keys-only")
+}
+
+func TestUnrelatedVariablesStopNoCommand(t *testing.T) {
+	env := strings.Fields(`PORT=1 TRIVET=1 TRIVET_URL=1 TRIVET_HOST=1 TRIVET_USER=1 TRIVET_PASSWORD=1 TRIVET_VERSION=1 TRIVET_IMAGE=1 TRIVET_BURST=1
+		TRIVET_EVENT=1 TRIVET_KEY=1 TRIVET_KEY64=1 TRIVET_VALUE=1 TRIVET_MOD_REVISION=1 TRIVET_LOCK_NAME=1 TRIVET_LOCK_TOKEN=1 TRIVET_POOL_INSTANCE=1`)
+	for _, service := range []string{"TRIVET", "TRIVET_BACKUP", "TRIVET_MEMBERS", "TRIVET_SHOP"} { // Kubernetes sets these in every pod
+		for _, suffix := range strings.Fields("PORT SERVICE_HOST SERVICE_PORT SERVICE_PORT_API PORT_7071_TCP PORT_7071_TCP_ADDR PORT_7071_TCP_PORT PORT_7071_TCP_PROTO") {
+			env = append(env, service+"_"+suffix+"=1")
+		}
+	}
+	eachCommand(newRoot(), func(cmd *cobra.Command) {
+		require.NoError(t, cli.CheckVariableNames(cmd, env), cmd.CommandPath())
+		if cmd.Flags().Lookup("age-recipient") == nil {
+			require.NoError(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}), cmd.CommandPath())
+		} else {
+			require.ErrorContains(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}), "did you mean")
+		}
+	})
+}
+
+func TestServeRefusesAnAuditPrefixThatWouldRecordNothing(t *testing.T) {
+	for _, flags := range []string{"--audit-prefix carts/*", "--audit-prefix carts/ --log-level warn"} {
+		var said bytes.Buffer
+		args := append([]string{"serve", "--id", "n1", "--data", t.TempDir()}, strings.Fields(flags)...)
+		require.Equal(t, cli.ExitUsage, run(t.Context(), args, nil, &said, &said))
+		require.Contains(t, said.String(), "--audit-prefix")
 	}
 }

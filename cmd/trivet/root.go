@@ -1,15 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"trivet/cmd/internal/repeatedflag"
 	"trivet/cmd/trivet/internal/admincmd"
 	"trivet/cmd/trivet/internal/backupcmd"
 	"trivet/cmd/trivet/internal/benchcmd"
@@ -85,12 +88,13 @@ This binary is both the server and the client. To get started:
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			cli.WarnOfTypos(cmd, cmd.ErrOrStderr())
+			if err := cmp.Or(repeatedflag.Check(cmd), cli.CheckVariableNames(cmd, os.Environ())); err != nil {
+				return err
+			}
 			if err := cli.ApplyEnv(cmd); err != nil {
 				return err
 			}
-			connect.WarnOfPaths(cmd, cmd.ErrOrStderr())
-			return nil
+			return connect.CheckEndpointPaths(cmd)
 		},
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
@@ -112,6 +116,7 @@ This binary is both the server and the client. To get started:
 	addGroup(root, "Backup and recovery", backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), admincmd.NewRecover())
 	root.AddCommand(newVersion(), newMan())
 	cli.NormalizeFlags(root)
+	repeatedflag.Track(root)
 	return root
 }
 

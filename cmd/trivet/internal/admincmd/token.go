@@ -160,12 +160,14 @@ and add --replace to change its permissions.`,
 				g.prefixes = append(g.prefixes, "")
 			}
 			for _, prefix := range g.prefixes {
-				if strings.ContainsAny(prefix, "*,") {
-					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , are literal; repeat the flag for several\n", g.flag, prefix)
+				if strings.Contains(prefix, "*") || strings.Contains(prefix, "/,") {
+					return cli.Failf(cli.ExitUsage, "--%s %q is one prefix, not a pattern or a list: give a plain prefix, and repeat the flag for several", g.flag, prefix)
+				} else if strings.Contains(prefix, ",") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix with a comma; repeat the flag for several\n", g.flag, prefix)
 				}
 				rule := g.rule(prefix)
 				if (rule.Pools != nil || rule.Pool != nil) && strings.Contains(prefix, "/") {
-					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q grants nothing, because pool names have no slash; for a single pool, use --one-pool NAME or --read-one-pool NAME\n", g.flag, prefix)
+					return cli.Failf(cli.ExitUsage, "--%s %q grants nothing, because pool names have no slash; for a single pool, use --one-pool NAME or --read-one-pool NAME", g.flag, prefix)
 				}
 				rule.Right, rule.All = g.right, prefix == ""
 				t.Rules = append(t.Rules, rule)

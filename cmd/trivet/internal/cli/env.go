@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -131,29 +130,26 @@ func FlagVariables(cmd *cobra.Command) map[string]bool {
 	return known
 }
 
-// WarnOfTypos warns about unknown environment variables whose names nearly match that of a flag's variable, for
-// example because of a typo, lowercase letters or a byte order mark.
-func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
+// CheckVariableNames returns an error if env has an unknown variable whose name nearly matches that of one that
+// the command would use, for example because of a typo, lowercase letters or a byte order mark. Without the
+// setting, the command could use another cluster, or write an unencrypted backup.
+func CheckVariableNames(cmd *cobra.Command, env []string) (err error) {
 	known := FlagVariables(cmd.Root())
-	for _, v := range os.Environ() {
+	for _, v := range env {
 		name, value, _ := strings.Cut(v, "=")
-		if value == "" {
+		plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_"))
+		if value == "" || known[name] || !strings.HasPrefix(plain, envPrefix) {
 			continue
 		}
-		if plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_")); plain != name && known[plain] && os.Getenv(plain) == "" {
-			fmt.Fprintf(to, "trivet: unknown environment variable %+q: did you mean %s?\n", name, plain)
-			continue
-		}
-		if !strings.HasPrefix(name, envPrefix) || known[name] || len(name) < len(envPrefix)+4 {
-			continue
-		}
-		for flag := range known {
-			if flag[0] == name[0] && isTypo(name[len(envPrefix):], flag[len(envPrefix):]) {
-				fmt.Fprintf(to, "trivet: unknown environment variable %s: did you mean %s?\n", name, flag)
-				break
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			meant := EnvName(f.Name)
+			near := plain == meant || !known[plain] && len(plain) >= len(envPrefix)+4 && isTypo(plain, meant)
+			if near && HasEnv(f) && !f.Changed && os.Getenv(meant) == "" {
+				err = fmt.Errorf("unknown environment variable %+q: did you mean %s? Correct its name, or unset it", name, meant)
 			}
-		}
+		})
 	}
+	return err
 }
 
 // isTypo reports whether two words differ by at most one insertion, deletion, substitution or transposition of

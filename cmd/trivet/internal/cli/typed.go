@@ -58,7 +58,7 @@ func onePerLine(text string) (string, error) {
 }
 
 // typedElement trims one value of a repeated flag. It rejects a nonempty value that is all whitespace: trimming
-// would turn it into an empty prefix, which would grant a token access to every key.
+// would turn it into an empty value, which may have another meaning.
 func typedElement(text string) (string, error) {
 	plain := strings.TrimSpace(text)
 	if plain == "" && text != "" {

@@ -31,12 +31,11 @@ func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	return value, nil
 }
 
-// DottedFieldAdvice returns advice for a field such as profile.email. That looks like a nested field, but is
-// read as one top-level field with a dot in its name. It returns "" for a field without dots, or with a leading
-// slash.
-func DottedFieldAdvice(field string) string {
+// CheckDots refuses a flag's field such as profile.email. That looks like a nested field, but would be read as one
+// top-level field with a dot in its name.
+func CheckDots(flag, field string) error {
 	if field = strings.TrimSpace(field); strings.HasPrefix(field, "/") || !strings.Contains(field, ".") {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("%s names a member with a dot in its name: write /%s for a nested field, or /%[1]s to confirm", field, strings.ReplaceAll(field, ".", "/"))
+	return Failf(ExitUsage, "--%s: %s is ambiguous: write /%s for a nested field, or /%[2]s for a name with a dot", flag, field, strings.ReplaceAll(field, ".", "/"))
 }

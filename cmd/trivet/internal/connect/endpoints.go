@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -133,10 +132,9 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 // apiCallPath matches a URL path that contains an API route.
 var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
 
-// WarnOfPaths warns if an endpoint includes an API route. Request paths are appended to the endpoint, so a
-// write could go to the wrong key. Such an endpoint is not rejected, because a proxy may serve the API under
-// any path.
-func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
+// CheckEndpointPaths returns an error if an endpoint includes an API route. Request paths are appended to the
+// endpoint, so a write could go to the wrong key. A proxy may serve the API under any other path.
+func CheckEndpointPaths(cmd *cobra.Command) error {
 	endpoints, _ := cmd.Flags().GetStringSlice("endpoints") // nil if the command has no such flag
 	for _, text := range endpoints {
 		endpoint, err := client.ParseEndpoint(text)
@@ -144,9 +142,10 @@ func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 			continue // the command that uses it reports the error
 		}
 		if u, err := url.Parse(endpoint); err == nil && apiCallPath.MatchString(u.Path) {
-			fmt.Fprintf(to, "trivet: --endpoints: %s has the path %s, which is valid only for a proxy: the member's URL is %s://%s\n", endpoint, u.Path, u.Scheme, u.Host)
+			return fmt.Errorf("--endpoints: %s has the path %s, which belongs to a request: the member's URL is %s://%s", endpoint, u.Path, u.Scheme, u.Host)
 		}
 	}
+	return nil
 }
 
 // Open returns a client whose calls are limited by --timeout, a context that is canceled by Ctrl-C or SIGTERM,

@@ -69,7 +69,7 @@ example on duplicates in a unique index. trivet index report lists them all.`,
 			if at := strings.LastIndexByte(text, ':'); at >= 0 {
 				text = text[:at]
 			}
-			if err := checkDots(ctx, cmd.ErrOrStderr(), c, spec.Prefix, text); err != nil {
+			if err := cli.CheckDots("field", text); err != nil {
 				return err
 			}
 			spec.Fields = append(spec.Fields, field)

@@ -61,8 +61,8 @@ a bound, condition or index rejects the change.`,
 				return err
 			}
 			name, _, _ := strings.Cut(text, "=")
-			if advice := cli.DottedFieldAdvice(name); advice != "" {
-				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: warning: --add:", advice)
+			if err := cli.CheckDots("add", name); err != nil {
+				return err
 			}
 			fields, options = append(fields, field), append(options, add)
 		}
