@@ -88,7 +88,7 @@ func (e *foreignDirError) Error() string {
 // another member's, or a recovery has replaced its cluster. Other errors, such as a full disk, may be temporary.
 func NeverAgain(err error) bool {
 	foreign := (*foreignDirError)(nil)
-	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errDataDirRejected) || errors.Is(err, errClusterReplaced) ||
+	return errors.Is(err, ErrRemoved) || errors.Is(err, errRolledBack) || errors.Is(err, errDataDirRejected) || errors.Is(err, errClusterReplaced) ||
 		errors.As(err, &foreign)
 }
 

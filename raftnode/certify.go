@@ -11,14 +11,14 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// ErrNotCertified is wrapped by the error of Certify if no member signed the request.
-var ErrNotCertified = errors.New("no member signed the certificate request")
+// errNotCertified is wrapped by the error of Certify if no member signed the request.
+var errNotCertified = errors.New("no member signed the certificate request")
 
 // Certify obtains a certificate for this member's API from a DER-encoded PKCS #10 request. It tries each other
 // member until one signs (see Config.Sign), voters first, because replicas lack the CA key. The error includes
 // each member's response.
 func (n *Node) Certify(ctx context.Context, request []byte) ([]byte, error) {
-	reasons := []error{ErrNotCertified}
+	reasons := []error{errNotCertified}
 	var voters, replicas []string
 	for _, s := range n.configuration().Servers {
 		switch {

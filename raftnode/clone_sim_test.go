@@ -99,7 +99,7 @@ func TestSimClonedMemberStopsWithoutStoppingTheOriginals(t *testing.T) {
 					term := s.leader().Term()
 					clone := s.escape(drill, "n3", c.listensAt, c.announces)
 					s.requireKeepsServing()
-					require.ErrorIs(s.t, clone.Err(), ErrRolledBack)
+					require.ErrorIs(s.t, clone.Err(), errRolledBack)
 					require.Equal(s.t, term, s.leader().Term())
 					drill.crashAll()
 					if c.originalDown {

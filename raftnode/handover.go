@@ -37,32 +37,32 @@ import (
 // Safety does not depend on any of this, because the winner has won an ordinary Raft election. Writes pause for
 // at most two election timeouts in steps 2 and 3, and one more in step 4.
 
-// Errors of TransferLeadership.
+// Errors of transferLeadership.
 var (
-	// ErrNotLeader means that this member is not the leader.
-	ErrNotLeader = errors.New("this member is not the leader")
-	// ErrNotVoter means that the target is not a voter, or that there is no other voter.
-	ErrNotVoter = errors.New("no voter to transfer leadership to")
-	// ErrNotCaughtUp means that no target was reachable, willing and up to date before the timeout.
+	// errNotLeader means that this member is not the leader.
+	errNotLeader = errors.New("this member is not the leader")
+	// errNotVoter means that the target is not a voter, or that there is no other voter.
+	errNotVoter = errors.New("no voter to transfer leadership to")
+	// errNotCaughtUp means that no target was reachable, willing and up to date before the timeout.
 	// This member remains the leader.
-	ErrNotCaughtUp = errors.New("the target has not caught up")
-	// ErrNotElected means that the target did not win its election in time. Any member may be the
+	errNotCaughtUp = errors.New("the target has not caught up")
+	// errNotElected means that the target did not win its election in time. Any member may be the
 	// leader now.
-	ErrNotElected = errors.New("the target was not elected")
+	errNotElected = errors.New("the target was not elected")
 	// ErrNoSuccessor means that every other voter is stopping, has failed, cannot hold the data or refuses
 	// connections, as when the whole cluster shuts down. If the transfer names a target, only that voter is
-	// considered. It wraps ErrNotCaughtUp.
-	ErrNoSuccessor = fmt.Errorf("%w: all other voters are down, failed or stopping", ErrNotCaughtUp)
+	// considered. It wraps errNotCaughtUp.
+	ErrNoSuccessor = fmt.Errorf("%w: all other voters are down, failed or stopping", errNotCaughtUp)
 )
 
-// TransferLeadership transfers leadership to the given voter or, if to is empty, to the reachable voter with
+// transferLeadership transfers leadership to the given voter or, if to is empty, to the reachable voter with
 // the longest log. It returns nil once this member has stepped down and the named target, if any, is the
 // leader. A transfer from the leader to itself does nothing. Requests are still accepted; writes wait for the
 // election.
 //
-// The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp, ErrNotElected or the context's error, unless the
+// The error wraps errNotLeader, errNotVoter, errNotCaughtUp, errNotElected or the context's error, unless the
 // member has stopped. A failed transfer is harmless. Concurrent calls run one at a time.
-func (n *Node) TransferLeadership(ctx context.Context, to string) error {
+func (n *Node) transferLeadership(ctx context.Context, to string) error {
 	select {
 	case n.transferring <- struct{}{}:
 		defer func() { <-n.transferring }()
@@ -74,23 +74,23 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	term := n.leads()
 	switch {
 	case term == 0:
-		return fmt.Errorf("transferring leadership: %w", ErrNotLeader)
+		return fmt.Errorf("transferring leadership: %w", errNotLeader)
 	case to == n.cfg.ID:
 		return nil
 	}
 	voters := n.otherVoters()
 	if to != "" && !slices.Contains(voters, to) {
-		return fmt.Errorf("transferring leadership: %w: %q is not a voter", ErrNotVoter, to)
+		return fmt.Errorf("transferring leadership: %w: %q is not a voter", errNotVoter, to)
 	}
 	if to != "" {
 		voters = []string{to}
 	}
 	if len(voters) == 0 {
-		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
+		return fmt.Errorf("transferring leadership: %w: this is the only voter", errNotVoter)
 	}
 	if err := n.transfer(ctx, term, voters); err != nil {
-		if errors.Is(err, ErrNotCaughtUp) && n.leads() == 0 {
-			err = ErrNotLeader // leadership was lost meanwhile, so the caller can retry at the new leader
+		if errors.Is(err, errNotCaughtUp) && n.leads() == 0 {
+			err = errNotLeader // leadership was lost meanwhile, so the caller can retry at the new leader
 		}
 		return fmt.Errorf("transferring leadership of term %d: %w", term, err)
 	}
@@ -107,11 +107,11 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 		case leader == to:
 			return nil
 		case leader != "":
-			return fmt.Errorf("transferring leadership of term %d: %w: member %s won", term, ErrNotElected, leader)
+			return fmt.Errorf("transferring leadership of term %d: %w: member %s won", term, errNotElected, leader)
 		case ctx.Err() != nil:
-			return fmt.Errorf("transferring leadership of term %d: %w: no leader is known", term, ErrNotElected)
+			return fmt.Errorf("transferring leadership of term %d: %w: no leader is known", term, errNotElected)
 		case n.ctx.Err() != nil:
-			return fmt.Errorf("transferring leadership of term %d: %w: %w", term, ErrNotElected, errStopped)
+			return fmt.Errorf("transferring leadership of term %d: %w: %w", term, errNotElected, errStopped)
 		}
 		n.awaitChange(ctx, signal)
 	}
@@ -146,7 +146,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 		select {
 		case <-time.After(groupcommit.RetryPause):
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ErrNotCaughtUp, ctx.Err())
+			return fmt.Errorf("%w: %w", errNotCaughtUp, ctx.Err())
 		case <-n.ctx.Done():
 			return errStopped
 		}
@@ -165,17 +165,17 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	case <-impatient:
 		required = n.raft.CommitIndex
 	case <-ready.Done():
-		return fmt.Errorf("%w: uncommitted entries are still in flight", ErrNotCaughtUp)
+		return fmt.Errorf("%w: uncommitted entries are still in flight", errNotCaughtUp)
 	case <-n.ctx.Done():
 		return errStopped
 	}
-	lastErr := fmt.Errorf("%w: no voter was contacted", ErrNotCaughtUp)
+	lastErr := fmt.Errorf("%w: no voter was contacted", errNotCaughtUp)
 	for _, id := range ranked {
 		if n.leads() != term {
 			return nil
 		}
 		if err := n.requestCampaign(ready, term, id, required()); err != nil {
-			lastErr = fmt.Errorf("%w: %w", ErrNotCaughtUp, err)
+			lastErr = fmt.Errorf("%w: %w", errNotCaughtUp, err)
 			continue
 		}
 		n.log.Info("transferring leadership", "to", id, "term", term)
@@ -188,7 +188,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 			return nil
 		}
 		// Do not try the next voter yet: this one may still be campaigning.
-		return fmt.Errorf("%w: member %s", ErrNotElected, id)
+		return fmt.Errorf("%w: member %s", errNotElected, id)
 	}
 	return lastErr
 }
@@ -337,11 +337,11 @@ func (n *Node) leaving() bool { return n.end.resigned.Load() || n.end.stopping.L
 // is done.
 func (n *Node) handOver(ctx context.Context) error {
 	for {
-		err := n.TransferLeadership(ctx, "")
-		if err == nil || errors.Is(err, ErrNotLeader) {
+		err := n.transferLeadership(ctx, "")
+		if err == nil || errors.Is(err, errNotLeader) {
 			return nil
 		}
-		if ctx.Err() != nil || n.ctx.Err() != nil || errors.Is(err, ErrNotVoter) || errors.Is(err, ErrNoSuccessor) {
+		if ctx.Err() != nil || n.ctx.Err() != nil || errors.Is(err, errNotVoter) || errors.Is(err, ErrNoSuccessor) {
 			return err
 		}
 		n.log.Debug("leadership has not been transferred yet", "error", err)

@@ -461,16 +461,16 @@ func (n *Node) hasKnownIncarnation(id string) bool {
 	return !ok || raftconf.IncarnationOf(s) != ""
 }
 
-// transferTo calls TransferLeadership and converts its error to a Problem: NO_LEADER if this member is not the
+// transferTo calls transferLeadership and converts its error to a Problem: NO_LEADER if this member is not the
 // leader.
 func (n *Node) transferTo(ctx context.Context, to string) *trivetpb.Problem {
-	err := n.TransferLeadership(ctx, to)
+	err := n.transferLeadership(ctx, to)
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrNotLeader):
+	case errors.Is(err, errNotLeader):
 		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: err.Error()}
-	case errors.Is(err, ErrNotVoter), errors.Is(err, ErrNotCaughtUp):
+	case errors.Is(err, errNotVoter), errors.Is(err, errNotCaughtUp):
 		return conflict("%v", err)
 	}
 	if p := n.stopped(); p != nil {

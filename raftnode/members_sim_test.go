@@ -67,7 +67,7 @@ func TestSimAddMemberReportsChangedEvenIfTheLeaderIsReplaced(t *testing.T) {
 	longtest.Skip(t)
 	for name, replace := range map[string]func(*sim, *Node){
 		"it crashes":    func(s *sim, leader *Node) { s.crash(leader.ID()) },
-		"it hands over": func(_ *sim, leader *Node) { _ = leader.TransferLeadership(context.Background(), "") },
+		"it hands over": func(_ *sim, leader *Node) { _ = leader.transferLeadership(context.Background(), "") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			runSimWith(t, 5, 1, nil, func(s *sim) {

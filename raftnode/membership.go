@@ -138,7 +138,7 @@ func (n *Node) DemoteMember(ctx context.Context, id string) (MemberChange, error
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_DEMOTE, Id: id})
 }
 
-// Transfer is like TransferLeadership, but can be called on any member and returns the errors of AddMember. It
+// Transfer is like transferLeadership, but can be called on any member and returns the errors of AddMember. It
 // returns the new leader, or "" if that is not known in time. Without a target, it succeeds as soon as the
 // leader has changed, whatever the cause.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {

@@ -150,9 +150,6 @@ func (n *Node) ID() string { return n.cfg.ID }
 // Term returns the member's current Raft term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// PeerAddr returns the address that the peer port listens on.
-func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }
-
 // Failed returns a channel that is closed when the member takes itself out of service; Err returns
 // the reason. Stale reads still work unless the state has diverged or the Store is Loading. The
 // caller must still call Close.

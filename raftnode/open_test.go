@@ -519,7 +519,7 @@ func TestOpenAcceptsATornLastWriteUnlessItWasRecordedAsCommitted(t *testing.T) {
 	flip(t, path, int64(len(bytes.TrimRight(b, "\x00")))-48, 0xff) // within the last batch
 
 	_, err = openAlone(t, dir, nil)
-	require.ErrorIs(t, err, ErrRolledBack)
+	require.ErrorIs(t, err, errRolledBack)
 	require.ErrorContains(t, err, "once held committed entry")
 
 	require.NoError(t, os.WriteFile(stable, beforeTheWrite, 0o600))
@@ -549,7 +549,7 @@ func TestCloseClosesThePeerListenerAndAllPeerConnections(t *testing.T) {
 		done()
 		n.Close(stopped)
 		require.Zero(t, open(n))
-		_, err := net.DialTimeout("tcp", n.PeerAddr(), time.Second)
+		_, err := net.DialTimeout("tcp", n.port.Ln.Addr().String(), time.Second)
 		require.Error(t, err)
 	}
 }

@@ -169,13 +169,13 @@ func TestSimLeaderWithASaturatedLinkTransfersLeadership(t *testing.T) {
 						s.requireServes(sick) // a follower needs less of its link
 					}
 				})
-				require.Error(s.t, s.leader().TransferLeadership(s.deadlineIn(8*tick), sick.ID()))
+				require.Error(s.t, s.leader().transferLeadership(s.deadlineIn(8*tick), sick.ID()))
 
 				s.limitRate(sick.ID(), 0)
 				time.Sleep(40 * tick) // virtual
 				s.requireServes(sick)
 				s.requireNoVerdict()
-				require.NoError(s.t, s.leader().TransferLeadership(s.deadlineIn(8*tick), sick.ID()))
+				require.NoError(s.t, s.leader().transferLeadership(s.deadlineIn(8*tick), sick.ID()))
 			})
 		})
 	}

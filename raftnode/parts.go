@@ -84,7 +84,7 @@ func (m member) AskMember(ctx context.Context, id string) *trivetpb.MemberReply 
 
 func (m member) ProbedLeader(term uint64, err error) { m.n.failover.ProbedLeader(term, err) }
 
-func (m member) HandOver(ctx context.Context) error { return m.n.TransferLeadership(ctx, "") }
+func (m member) HandOver(ctx context.Context) error { return m.n.transferLeadership(ctx, "") }
 
 func (m member) TakeSnapshot() error { return m.n.takeSnapshot() }
 

@@ -27,9 +27,9 @@ import (
 // so an older copy cannot overwrite the evidence against it. A failed comparison stops a member only
 // once it is confirmed (accusations.go).
 
-// ErrRolledBack is wrapped by the error of a member whose data directory has lost state that it
+// errRolledBack is wrapped by the error of a member whose data directory has lost state that it
 // once held durably.
-var ErrRolledBack = errors.New("the data directory is an older copy, or has lost synced writes")
+var errRolledBack = errors.New("the data directory is an older copy, or has lost synced writes")
 
 const (
 	// witnessInterval is how often a voter polls its peers' progress while entries are being committed.
@@ -115,7 +115,7 @@ const replaceAdvice = "if trivet status shows a healthy quorum of other members,
 	"otherwise keep its data directory, which trivet recover may need"
 
 func rolledBack(evidence string) error {
-	return fmt.Errorf("%w: %s; if this machine is a clone, destroy it and leave its original alone; otherwise, %s", ErrRolledBack, evidence, replaceAdvice)
+	return fmt.Errorf("%w: %s; if this machine is a clone, destroy it and leave its original alone; otherwise, %s", errRolledBack, evidence, replaceAdvice)
 }
 
 // openProgress loads the record, checks the log against it, and records this start.

@@ -50,13 +50,13 @@ func TestSimAnOlderCopyOfADataDirectoryIsRefused(t *testing.T) {
 				old := s.start("n2")
 				s.start("n3")
 				time.Sleep(5 * time.Second) // virtual
-				require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+				require.ErrorIs(s.t, old.Err(), errRolledBack)
 				require.ErrorContains(s.t, old.Err(), evidence)
 				require.True(s.t, NeverAgain(old.Err()))
 
 				s.crash("n2")
 				_, err := Open(s.config("n2"))
-				require.ErrorIs(s.t, err, ErrRolledBack, "the refusal is remembered")
+				require.ErrorIs(s.t, err, errRolledBack, "the refusal is remembered")
 				value, err := simGet(s.start("n1"), "acknowledged", 10*time.Second)
 				require.NoError(s.t, err)
 				require.Equal(s.t, "by n1 and n2", value)
@@ -137,7 +137,7 @@ func overtakeWitness(t *testing.T, caller string) {
 		s.net.Set(s.ids, func(from, to string) bool { return from != "n2" && to != "n2" })
 		s.start("n1")
 		time.Sleep(30 * time.Second) // virtual
-		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+		require.ErrorIs(s.t, old.Err(), errRolledBack)
 	})
 }
 
@@ -166,7 +166,7 @@ func TestSimMemberAccusedOfARollbackNeitherVotesNorServes(t *testing.T) {
 		s.net.Mu.Unlock()
 		s.start("n1")
 		time.Sleep(5 * time.Second) // virtual
-		require.ErrorIs(s.t, s.node("n2").Err(), ErrRolledBack)
+		require.ErrorIs(s.t, s.node("n2").Err(), errRolledBack)
 	})
 }
 
@@ -189,7 +189,7 @@ func TestSimMemberThatDetectsAForkStopsItselfAndTheRolledBackMember(t *testing.T
 		_, err := simGet(witness, "another history", 5*time.Second)
 		require.Error(s.t, err)
 		require.ErrorContains(s.t, witness.Err(), "the cluster has lost acknowledged writes")
-		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+		require.ErrorIs(s.t, old.Err(), errRolledBack)
 	})
 }
 

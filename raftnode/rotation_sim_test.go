@@ -106,7 +106,7 @@ func TestSimShutdownWaitsOnlyForKeysThatAreNotPinnedYet(t *testing.T) {
 					s.converge()
 				}
 				if leader := s.leader(); leader.ID() != "n1" {
-					require.NoError(s.t, leader.TransferLeadership(s.t.Context(), "n1"))
+					require.NoError(s.t, leader.transferLeadership(s.t.Context(), "n1"))
 				}
 				s.converge()
 				require.InDelta(s.t, c.wait, s.closeWithin(c.limit, "n1"), float64(handover))

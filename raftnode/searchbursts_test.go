@@ -211,7 +211,7 @@ func (r *search) handOverTo(id string) {
 			if to == n.ID() {
 				to = ""
 			}
-			r.attempt(n.ID(), func(ctx context.Context, n *Node) { _ = n.TransferLeadership(ctx, to) })
+			r.attempt(n.ID(), func(ctx context.Context, n *Node) { _ = n.transferLeadership(ctx, to) })
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (r *search) revertDirectory() {
 	r.powerOff(oneOf(r.rnd, []string{old.id}, r.in())...)
 	r.note("reverting %s to entry %d", old.id, old.disk.Last)
 	r.members[old.id].disk = old.disk
-	r.allowErrors(old.id, ErrRolledBack.Error(), loggedEndlessPause)
+	r.allowErrors(old.id, errRolledBack.Error(), loggedEndlessPause)
 	reverted, stop := r.startOutdated(old.id)
 	defer stop()
 	for _, id := range others {

@@ -110,7 +110,7 @@ func (r *search) handOver(ctx context.Context) {
 	leader := r.leader()
 	to := oneOf(r.rnd, leader.otherVoters()...)
 	r.begin(to, r.commits(8))
-	_ = leader.TransferLeadership(ctx, oneOf(r.rnd, to, ""))
+	_ = leader.transferLeadership(ctx, oneOf(r.rnd, to, ""))
 }
 
 // propose reports whether a command succeeded.

@@ -434,7 +434,7 @@ func TestSimPeerWithTheCAKeySignsCertificatesOnlyOverTLS(t *testing.T) {
 		require.Equal(t, "n2 by n3: request", string(got))
 		refuse.Store(true)
 		_, err = s.node("n1").Certify(ctx, []byte("request"))
-		require.ErrorIs(t, err, ErrNotCertified)
+		require.ErrorIs(t, err, errNotCertified)
 		require.ErrorContains(t, err, "member n2: other names than its own")
 	})
 	refuse.Store(false)

@@ -36,7 +36,7 @@ func TestSimLeaderWithANearlyFullDiskTurnsUnreadyAndRecovers(t *testing.T) {
 		require.Contains(s.t, reasons(), "cannot hold the data: its free disk space")
 		require.NotEqual(s.t, "n1", s.leader().ID())
 		require.Nil(s.t, simPut(sick, "b", "", time.Second))
-		require.Error(s.t, s.leader().TransferLeadership(s.t.Context(), "n1"))
+		require.Error(s.t, s.leader().transferLeadership(s.t.Context(), "n1"))
 		term := sick.Term()
 
 		used[0].Store(0)

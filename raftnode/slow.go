@@ -200,7 +200,7 @@ func (n *Node) handOverWhenSlow() {
 				again := attempted == term
 				attempted = term
 				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
-				if err := n.TransferLeadership(ctx, ""); err != nil {
+				if err := n.transferLeadership(ctx, ""); err != nil {
 					n.log.Warn("this slow member cannot give up leadership yet", "error", err)
 					if again && n.health.StandsAside("") { // slow links may be defeating the transfer, so step down instead
 						n.transport.Abdicate(term)

@@ -69,9 +69,9 @@ func TestSimSlowLeaderDeclinesLeadershipUntilItRecovers(t *testing.T) {
 			require.Equal(t, m.ID == sick.ID(), strings.Contains(m.Reason, "the member is slow: its disk writes took 200ms"), m.Reason)
 		}
 
-		require.ErrorContains(t, s.leader().TransferLeadership(s.t.Context(), sick.ID()), "is slow")
+		require.ErrorContains(t, s.leader().transferLeadership(s.t.Context(), sick.ID()), "is slow")
 		for range 4 {
-			require.NoError(t, s.leader().TransferLeadership(s.t.Context(), ""))
+			require.NoError(t, s.leader().transferLeadership(s.t.Context(), ""))
 			s.writeFor(time.Second)
 			require.NotSame(t, sick, s.leader())
 		}
@@ -80,7 +80,7 @@ func TestSimSlowLeaderDeclinesLeadershipUntilItRecovers(t *testing.T) {
 		s.still(func() { s.writeFor(12 * time.Second) })
 		require.Empty(t, sick.Ready(0))
 		require.False(t, sick.Impaired())
-		require.NoError(t, s.leader().TransferLeadership(s.t.Context(), sick.ID()))
+		require.NoError(t, s.leader().transferLeadership(s.t.Context(), sick.ID()))
 	})
 }
 

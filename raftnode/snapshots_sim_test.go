@@ -391,7 +391,7 @@ func TestSimFollowerCatchesUpThoughTheLeadersSnapshotsFinishedOutOfOrder(t *test
 		s.converge()
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
-		require.NoError(s.t, s.leader().TransferLeadership(ctx, next.ID()))
+		require.NoError(s.t, s.leader().transferLeadership(ctx, next.ID()))
 		require.Equal(s.t, next.ID(), s.leader().ID(), "the scenario")
 		time.Sleep(time.Second) // or the former leader may yet send the entry
 

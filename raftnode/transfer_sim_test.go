@@ -40,11 +40,11 @@ func TestSimTransferLeadership(t *testing.T) {
 		for round := range 20 {
 			time.Sleep(50 * time.Millisecond) // virtual
 			from, to := s.leader(), s.up()[round%len(s.ids)]
-			require.NoError(t, from.TransferLeadership(ctx, to.ID()))
+			require.NoError(t, from.transferLeadership(ctx, to.ID()))
 			// The old leader's queue hears of the end of its term a moment after raft.
 			require.Equal(t, to.ID(), s.leaderAfter(to.Term()-1).ID())
 			require.Equal(t, to.ID(), from.leaderID(), "whoever asked for it sees it")
-			for s.leader().TransferLeadership(ctx, "") != nil {
+			for s.leader().transferLeadership(ctx, "") != nil {
 				t.Error("to anybody: failed")
 				return
 			}
@@ -66,17 +66,17 @@ func TestSimImpossibleLeadershipTransferIsRefused(t *testing.T) {
 		transfer := func(n *Node, to string) error {
 			ctx, cancel := within(time.Second)
 			defer cancel()
-			return n.TransferLeadership(ctx, to)
+			return n.transferLeadership(ctx, to)
 		}
-		require.ErrorIs(t, transfer(f, g.ID()), ErrNotLeader)
-		require.ErrorIs(t, transfer(f, f.ID()), ErrNotLeader)
-		require.ErrorIs(t, transfer(leader, "nobody"), ErrNotVoter)
+		require.ErrorIs(t, transfer(f, g.ID()), errNotLeader)
+		require.ErrorIs(t, transfer(f, f.ID()), errNotLeader)
+		require.ErrorIs(t, transfer(leader, "nobody"), errNotVoter)
 		require.NoError(t, transfer(leader, leader.ID()), "it leads already")
 
 		// Writes are not paused for an isolated target.
 		s.isolate(f.ID())
 		held := time.Now()
-		require.ErrorIs(t, transfer(leader, f.ID()), ErrNotCaughtUp)
+		require.ErrorIs(t, transfer(leader, f.ID()), errNotCaughtUp)
 		require.Equal(t, time.Second, time.Since(held), "as long as the context lets it")
 		require.Nil(t, simPut(leader, "k", "v", 10*time.Millisecond))
 		s.heal()
@@ -85,14 +85,14 @@ func TestSimImpossibleLeadershipTransferIsRefused(t *testing.T) {
 		require.NoError(t, g.Resign(context.Background()))
 		require.NotEmpty(t, g.Ready(0))
 		require.ErrorContains(t, transfer(leader, g.ID()), "all other voters are down")
-		require.ErrorIs(t, transfer(leader, g.ID()), ErrNotCaughtUp)
+		require.ErrorIs(t, transfer(leader, g.ID()), errNotCaughtUp)
 		require.Equal(t, term, leader.leads())
 		require.NoError(t, transfer(leader, ""))
 		require.Equal(t, f.ID(), s.leaderAfter(term).ID())
 
 		// A non-voter cannot lead.
 		require.NoError(t, f.raft.DemoteVoter(raft.ServerID(g.ID()), 0, time.Second).Error())
-		require.ErrorIs(t, transfer(f, g.ID()), ErrNotVoter)
+		require.ErrorIs(t, transfer(f, g.ID()), errNotVoter)
 		s.crash(leader.ID())
 		s.start(leader.ID())
 	})
@@ -117,12 +117,12 @@ func TestSimLeadershipTransferWaitsUntilTheTargetKnowsTheLeader(t *testing.T) {
 		s.net.Mu.Unlock()
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
-		require.NoError(t, old.TransferLeadership(ctx, leader.ID()))
+		require.NoError(t, old.transferLeadership(ctx, leader.ID()))
 		time.Sleep(time.Until(heals) / 2) // virtual
 		require.Equal(t, leader.leads(), target.raft.CurrentTerm())
 		require.NotEqual(t, leader.ID(), target.leaderID())
 
-		require.NoError(t, leader.TransferLeadership(ctx, target.ID()))
+		require.NoError(t, leader.transferLeadership(ctx, target.ID()))
 		require.Equal(t, raft.Leader, target.raft.State())
 	})
 }
@@ -156,7 +156,7 @@ func TestSimTransferSucceedsToAVoterThatJustLostAnElection(t *testing.T) {
 		s.net.Mu.Unlock()
 
 		done := make(chan error, 1)
-		go func() { done <- leader.TransferLeadership(ctx, target.ID()) }()
+		go func() { done <- leader.transferLeadership(ctx, target.ID()) }()
 		time.Sleep(10 * time.Millisecond) // virtual
 		require.Nil(t, simPut(leader, "k", "v", 50*time.Millisecond), "writes do not wait for the target")
 		require.NoError(t, <-done)
@@ -206,12 +206,12 @@ func TestSimTransferFailsIfItsTargetDies(t *testing.T) {
 		}
 		s.net.Mu.Unlock()
 		done := make(chan error)
-		go func() { done <- leader.TransferLeadership(ctx, f.ID()) }()
+		go func() { done <- leader.transferLeadership(ctx, f.ID()) }()
 		time.Sleep(10 * time.Millisecond) // virtual
 		start := time.Now()
 		require.Nil(t, simPut(leader, "k", "v", 5*time.Second), "it waits, and is written after all")
 		require.Less(t, time.Since(start), time.Second)
-		require.ErrorIs(t, <-done, ErrNotElected)
+		require.ErrorIs(t, <-done, errNotElected)
 		require.Equal(t, term, leader.leads())
 	})
 }
@@ -252,7 +252,7 @@ func TestSimResignedMemberServesButIsNotReelected(t *testing.T) {
 		for range 5 {
 			leader := s.leader()
 			term = leader.leads()
-			require.NoError(t, leader.TransferLeadership(ctx, ""))
+			require.NoError(t, leader.transferLeadership(ctx, ""))
 			require.NotEqual(t, old.ID(), s.leaderAfter(term).ID())
 			require.Nil(t, simPut(old, "k", "v", time.Second))
 			_, err := simGet(old, "k", time.Second)
@@ -286,7 +286,7 @@ func TestSimTransferEndsWhenItsMemberStops(t *testing.T) {
 		old, to := s.leader(), s.followers()[0].ID()
 		s.delaySyncs(to, 20*time.Millisecond)
 		ended := make(chan error, 1)
-		go func() { ended <- old.TransferLeadership(s.t.Context(), to) }()
+		go func() { ended <- old.transferLeadership(s.t.Context(), to) }()
 		for old.leads() != 0 {
 			time.Sleep(100 * time.Microsecond) // virtual
 		}
@@ -336,7 +336,7 @@ func TestSimTransferFailsIfItsTargetIsDemotedMeanwhile(t *testing.T) {
 		// The transfer waits for its isolated target, which is still a voter when the transfer begins.
 		s.isolate(target.ID())
 		transferred := make(chan error, 1)
-		go func() { transferred <- leader.TransferLeadership(ctx, target.ID()) }()
+		go func() { transferred <- leader.transferLeadership(ctx, target.ID()) }()
 		synctest.Wait()
 		require.NoError(t, leader.raft.DemoteVoter(raft.ServerID(target.ID()), 0, time.Second).Error())
 		s.heal()

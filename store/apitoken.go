@@ -15,11 +15,11 @@ import (
 
 // Limits of API tokens. Apply enforces them, so they must never change.
 const (
-	MaxAPITokens         = 10_000
-	MaxAPITokenNameBytes = 128
+	maxAPITokens         = 10_000
+	maxAPITokenNameBytes = 128
 	MaxAPITokenRules     = 64
-	// MaxAPITokenPrefixBytes limits the total size of a token's prefixes.
-	MaxAPITokenPrefixBytes = 4096
+	// maxAPITokenPrefixBytes limits the total size of a token's prefixes.
+	maxAPITokenPrefixBytes = 4096
 	// maxUsedByBytes limits the recorded identity of the member that used a join token.
 	maxUsedByBytes = 256
 	// maxCertificateBytes limits a certificate identity.
@@ -273,7 +273,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	if c.Token.Certificate != "" && a.settings.Level < levelCertificates {
 		return unsupportedAtLevel(certificatesFeature)
 	}
-	if c.Replace && a.settings.Level < LevelRebind {
+	if c.Replace && a.settings.Level < levelRebind {
 		return unsupportedAtLevel(rebindFeature)
 	}
 	if hasNamedRules(c.Token) && a.settings.Level < levelNamedRules {
@@ -281,7 +281,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	}
 	id := access.IDOf(c.Token.Hash)
 	if found, ok := a.apiTokens.get(id); ok {
-		if a.settings.Level >= LevelRebind && found.Certificate != "" && found.Certificate == c.Token.Certificate && found.Name == c.Token.Name {
+		if a.settings.Level >= levelRebind && found.Certificate != "" && found.Certificate == c.Token.Certificate && found.Name == c.Token.Name {
 			return a.rebind(found, c, result)
 		}
 		if !sameToken(found.APIToken, c.Token) {
@@ -296,7 +296,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	switch {
 	case c.First && a.hadAPITokens:
 		return problemf(trivetpb.Code_PRECONDITION_FAILED, "this is not the first token of the cluster")
-	case a.apiTokens.len() >= MaxAPITokens:
+	case a.apiTokens.len() >= maxAPITokens:
 		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d tokens: revoke unused ones", a.apiTokens.len())
 	}
 	setTokenResult(result, a.issueToken(c))
@@ -445,12 +445,12 @@ func checkAPIToken(m *trivetpb.APIToken) *trivetpb.Problem {
 	switch {
 	case len(m.Hash) != sha256.Size || access.IDOf(m.Hash) == 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the token's hash must be a SHA-256 hash")
-	case m.Name == "" || len(m.Name) > MaxAPITokenNameBytes || !isPlainText(m.Name):
-		return problemf(trivetpb.Code_BAD_REQUEST, "a token's name must have 1 to %d bytes of UTF-8, without control characters", MaxAPITokenNameBytes)
+	case m.Name == "" || len(m.Name) > maxAPITokenNameBytes || !isPlainText(m.Name):
+		return problemf(trivetpb.Code_BAD_REQUEST, "a token's name must have 1 to %d bytes of UTF-8, without control characters", maxAPITokenNameBytes)
 	case len(m.Rules) > MaxAPITokenRules:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the token has %d rules; the limit is %d", len(m.Rules), MaxAPITokenRules)
-	case bytes > MaxAPITokenPrefixBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the prefixes of the token's rules have %d bytes in total; the limit is %d", bytes, MaxAPITokenPrefixBytes)
+	case bytes > maxAPITokenPrefixBytes:
+		return problemf(trivetpb.Code_BAD_REQUEST, "the prefixes of the token's rules have %d bytes in total; the limit is %d", bytes, maxAPITokenPrefixBytes)
 	case m.Join && (m.Admin || m.Metrics || len(m.Rules) > 0):
 		return problemf(trivetpb.Code_BAD_REQUEST, "a join token cannot have other permissions")
 	case m.Certificate != "":
@@ -512,7 +512,7 @@ func (in *nonKeyReader) addAPIToken(m *trivetpb.APIToken) string {
 		return "a token's id is not after the one before"
 	case m.CreatedMs > in.rest.clockMS || !in.validDeadline(m.DeadlineMs, MaxTTLMS):
 		return "a token's times"
-	case in.rest.apiTokens.len() >= MaxAPITokens:
+	case in.rest.apiTokens.len() >= maxAPITokens:
 		return "there are too many tokens"
 	}
 	in.lastAPIToken = m.Id

@@ -441,7 +441,7 @@ func TestCertificateBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
 	require.Zero(t, bound().DeadlineMs, "older log entries replay as before")
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bind("web", 0, true, true))
 
-	apply(t, s, levelEntry(LevelRebind))
+	apply(t, s, levelEntry(levelRebind))
 	fine(t, s, 0, bind("web", 5000, false, false))
 	fine(t, s, 4000, bind("web", 5000, false, false))
 	fine(t, s, 4000, bind("web", 0, false, false))

@@ -50,7 +50,7 @@ func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
 
 func (a *applier) grantPerKeyLease(l lease) uint64 {
 	a.meter(deadlineWork)
-	l.own, l.urgent = true, l.urgent && a.settings.Level >= LevelMeter
+	l.own, l.urgent = true, l.urgent && a.settings.Level >= levelMeter
 	id := a.grant(l)
 	a.granted = append(a.granted, id)
 	return id
@@ -58,15 +58,15 @@ func (a *applier) grantPerKeyLease(l lease) uint64 {
 
 // overLeases refuses a command whose puts with a ttl leave too many leases. That is known only at
 // the end of the command, because writing a key again may end its old lease. So keys with a ttl can
-// be renewed even when the limit is reached. From LevelData on, the quota limits them instead.
+// be renewed even when the limit is reached. From levelData on, the quota limits them instead.
 func (a *applier) overLeases() *trivetpb.Problem {
-	if len(a.granted) == 0 || a.settings.Level < levelShares || a.settings.Level >= LevelData {
+	if len(a.granted) == 0 || a.settings.Level < levelShares || a.settings.Level >= levelData {
 		return nil
 	}
-	if n := a.leasesSharingLimit(false); n <= MaxLeases || n-a.endingOrphans() <= MaxLeases {
+	if n := a.leasesSharingLimit(false); n <= maxLeases || n-a.endingOrphans() <= maxLeases {
 		return nil
 	}
-	return tooManyLeases(MaxLeases)
+	return tooManyLeases(maxLeases)
 }
 
 // leaseOf returns the lease of a key whose newest version is v.

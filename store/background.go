@@ -18,7 +18,7 @@ const (
 // step runs one source of background work until the command's work reaches until.
 type step func(until uint64)
 
-// background executes an Expire from LevelMeter on.
+// background executes an Expire from levelMeter on.
 func (a *applier) background(work uint32) {
 	steps := a.steps()
 	share := min(cmp.Or(uint64(work), MaxBackgroundWork), MaxBackgroundWork) / uint64(max(1, len(steps)+a.classesDue()))

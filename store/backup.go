@@ -11,7 +11,7 @@ import (
 // backupBounds limits the decoded size of a backup. The file size is no guide: 100 KB can decompress to
 // gigabytes of keys. The zero value has no limits.
 type backupBounds struct {
-	// strict limits the history to maxRetainedChanges, and revisions and tokens to MaxBackupRevision. It also
+	// strict limits the history to maxRetainedChanges, and revisions and tokens to maxBackupRevision. It also
 	// rejects records that are nested too deeply.
 	strict bool
 	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even verification
@@ -20,19 +20,19 @@ type backupBounds struct {
 }
 
 // maxRetainedChanges is an upper bound on the length of the history, since each change counts more than
-// ItemOverheadBytes.
-const maxRetainedChanges = MaxHistoryBytes / ItemOverheadBytes
+// itemOverheadBytes.
+const maxRetainedChanges = MaxHistoryBytes / itemOverheadBytes
 
-// MaxBackupRevision is the greatest revision, and the greatest lock token, in a backup that can be
+// maxBackupRevision is the greatest revision, and the greatest lock token, in a backup that can be
 // restored: half of what every JSON parser represents exactly. The wall clock, to which revisions
 // jump, reaches it in the year 2112.
-const MaxBackupRevision = 1 << 52
+const maxBackupRevision = 1 << 52
 
 // CheckBackup verifies a snapshot and checks that a RestoreCommit would accept it, without building
 // its state. memory is the process's memory limit, or 0 if unknown.
 //
 // It returns the errors of VerifySnapshot or a *trivetpb.Problem: QUOTA_EXCEEDED if the keys exceed
-// the memory or, below LevelRestore, the quota; BAD_REQUEST if the cluster has not reached the level
+// the memory or, below levelRestore, the quota; BAD_REQUEST if the cluster has not reached the level
 // that the file needs, which is temporary in a new cluster.
 func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	in, err := openSnapshot(r, Level)
@@ -70,7 +70,7 @@ func openBackup(r io.Reader, level, quota uint64) (*snapshotReader, error) {
 	return in, nil
 }
 
-// verifyBackup returns the error that readBackup would return without a quota. It needs LevelRestore.
+// verifyBackup returns the error that readBackup would return without a quota. It needs levelRestore.
 func verifyBackup(r io.Reader, level uint64) error {
 	in, err := openBackup(r, level, 0)
 	if err == nil {
@@ -80,7 +80,7 @@ func verifyBackup(r io.Reader, level uint64) error {
 }
 
 // readBackup builds the state that a RestoreCommit installs. It keeps the newest version of each key, and
-// restarts the TTLs of leases and idempotency keys at clockMS. From LevelRestore, delays and key TTLs, which
+// restarts the TTLs of leases and idempotency keys at clockMS. From levelRestore, delays and key TTLs, which
 // nobody is expected to renew, keep their remaining time. Locks, instances and sessions are validated and
 // dropped. A file of a level above the state's gets the error that a release of that level would return, so
 // that all members agree.
@@ -178,7 +178,7 @@ func (in *snapshotReader) moveLeases(st *state) {
 			continue
 		}
 		leftMS := l.ttlMS
-		if l.own && st.settings.Level >= LevelRestore {
+		if l.own && st.settings.Level >= levelRestore {
 			leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
 		}
 		if !l.dated {
@@ -192,7 +192,7 @@ func (in *snapshotReader) moveLeases(st *state) {
 // checkBounds checks what was read so far against in.bounds. in.rest has no keys, so until the end of the file
 // its usage is only the charge for TTLs.
 func (in *snapshotReader) checkBounds() error {
-	switch b, ttls := &in.bounds, in.rest.totals.usage(MaxLeases); {
+	switch b, ttls := &in.bounds, in.rest.totals.usage(maxLeases); {
 	case b.quota != 0 && in.backup+ttls > b.quota:
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds more than the store's quota, %d bytes: raise the quota on all nodes, or restore another file", b.quota)
 	case b.memory != 0 && ttls > b.memory:

@@ -101,7 +101,7 @@ func TestOversizedBackupIsReadToTheEndBelowFeatureLevel2(t *testing.T) {
 	apply(t, s, quotaEntry(1, 1<<20))
 	fine(t, s, 1, chunksOf(5, file)...)
 	p := refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, restoreCommit(5, uint64(len(file))))
-	require.Equal(t, fmt.Sprintf("the file holds %d bytes, and the store's quota is 1048576", 90*(100_000+5+ItemOverheadBytes)), p.Detail)
+	require.Equal(t, fmt.Sprintf("the file holds %d bytes, and the store's quota is 1048576", 90*(100_000+5+itemOverheadBytes)), p.Detail)
 	file[len(file)-1] ^= 1
 	fine(t, s, 1, chunksOf(6, file)...)
 	refused(t, s, 1, trivetpb.Code_BAD_REQUEST, restoreCommit(6, uint64(len(file))))
@@ -164,7 +164,7 @@ func TestBackupWithHugeRevisionIsRejected(t *testing.T) {
 		src.state.revision, src.state.compactRevision, src.state.nextToken = revision, revision, token
 		return snapshotOf(t, src).Bytes()
 	}
-	for _, file := range [][]byte{fileAt(MaxBackupRevision+1, 1), fileAt(2, MaxBackupRevision+1), fileAt(math.MaxInt64, math.MaxInt64)} {
+	for _, file := range [][]byte{fileAt(maxBackupRevision+1, 1), fileAt(2, maxBackupRevision+1), fileAt(math.MaxInt64, math.MaxInt64)} {
 		_, err := New().CheckBackup(bytes.NewReader(file), 0)
 		require.ErrorIs(t, err, ErrSnapshotCorrupt)
 		s := NewOfLevel(Level)
@@ -178,7 +178,7 @@ func TestBackupWithHugeRevisionIsRejected(t *testing.T) {
 		fine(t, s, 1, restoreChunk(5, 0, file))
 		refused(t, s, 1, trivetpb.Code_BAD_REQUEST, restoreCommit(5, uint64(len(file))))
 	}
-	_, err := New().CheckBackup(bytes.NewReader(fileAt(MaxBackupRevision, MaxBackupRevision)), 0)
+	_, err := New().CheckBackup(bytes.NewReader(fileAt(maxBackupRevision, maxBackupRevision)), 0)
 	require.NoError(t, err)
 }
 
@@ -192,9 +192,9 @@ func restoreFile(t *testing.T, s *Store, clockMS uint64, file []byte) {
 }
 
 func TestAStoreRestoredOverItsQuotaServesReadsAndDeletes(t *testing.T) {
-	from, s := storeAt(t, LevelData), New()
+	from, s := storeAt(t, levelData), New()
 	do(t, from, putOp("a", documentOf(2000)), putOp("b", documentOf(2000)))
-	apply(t, s, quotaEntry(LevelRestore, 1000))
+	apply(t, s, quotaEntry(levelRestore, 1000))
 	restoreFile(t, s, 1, snapshotOf(t, from).Bytes())
 	require.Equal(t, contents(view(t, from, 0)), contents(view(t, s, 0)))
 	refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, opCommand(putOp("c", "")))
@@ -202,20 +202,20 @@ func TestAStoreRestoredOverItsQuotaServesReadsAndDeletes(t *testing.T) {
 }
 
 func TestBackupUploadMayExceedFourGiB(t *testing.T) {
-	s := storeAt(t, LevelRestore)
-	s.state.upload = &upload{id: 1, size: MaxUploadBytes, deadlineMS: never}
-	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, MaxUploadBytes, []byte("x"))}})[0].Problem)
+	s := storeAt(t, levelRestore)
+	s.state.upload = &upload{id: 1, size: maxUploadBytes, deadlineMS: never}
+	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, maxUploadBytes, []byte("x"))}})[0].Problem)
 }
 
 func TestRestoreKeepsTheRemainingTimeOfJobDelaysAndKeyTTLs(t *testing.T) {
 	const ttl, saved = 60_000, 50_000
-	from, token, overdue := storeAt(t, LevelData), putOp("token", ""), putOp("overdue", "")
+	from, token, overdue := storeAt(t, levelData), putOp("token", ""), putOp("overdue", "")
 	token.GetPut().TtlMs, overdue.GetPut().TtlMs = ttl, 1000
 	grant := &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: ttl}}}
 	fine(t, from, 1000, opCommand(token), opCommand(overdue), opCommand(enqueueOp("q", "", ttl)), grant)
 	fine(t, from, 1000+saved, opCommand(putOp("k", "")))
 	for _, restoredAt := range []uint64{10, 1 << 30} {
-		for level, left := range map[uint64]uint64{LevelRestore - 1: ttl, LevelRestore: ttl - saved} {
+		for level, left := range map[uint64]uint64{levelRestore - 1: ttl, levelRestore: ttl - saved} {
 			s := storeAt(t, level)
 			restoreFile(t, s, restoredAt, snapshotOf(t, from).Bytes())
 			leasesAfter := func(ms uint64) uint64 {

@@ -5,16 +5,16 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// MaxWalkedKeys is the maximum number of keys that one command may visit, which bounds how long it
+// maxWalkedKeys is the maximum number of keys that one command may visit, which bounds how long it
 // blocks other requests. A key counts once per range that contains it, and so do keys deleted after
 // the compact revision. The limit is part of the state machine and must never change.
-const MaxWalkedKeys = 1_000_000
+const maxWalkedKeys = 1_000_000
 
 // From levelBounded until levelWork, an entry is bounded as a whole too. Once its commands have visited
 // entryWalk keys, each further command may visit only minWalk. One that needs more fails with OVERLOADED, and
 // its retry lands in another entry. These constants are part of the state machine.
 const (
-	entryWalk = 2 * MaxWalkedKeys
+	entryWalk = 2 * maxWalkedKeys
 	minWalk   = 4096
 )
 
@@ -32,7 +32,7 @@ type budget struct {
 	// exceeds lightWork, and deferred is set when it does.
 	work            uint64
 	light, deferred bool
-	// metered is set from LevelMeter on, where all kinds of work are charged.
+	// metered is set from levelMeter on, where all kinds of work are charged.
 	metered bool
 	// between, unless nil, is called by a read after each stepWork. stepped is the work at the last call.
 	between func()
@@ -48,9 +48,9 @@ func newBudget(level, walked, work uint64) budget {
 	case level < levelBounded:
 		return budget{}
 	case level >= levelWork:
-		return budget{maxWalked: MaxWalkedKeys, light: work >= EntryWork, metered: level >= LevelMeter}
+		return budget{maxWalked: maxWalkedKeys, light: work >= EntryWork, metered: level >= levelMeter}
 	}
-	return budget{maxWalked: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), minWalk))}
+	return budget{maxWalked: min(maxWalkedKeys, max(entryWalk-min(walked, entryWalk), minWalk))}
 }
 
 // newBudget returns the budget of one call to Do. A read blocks nobody, so it may visit every key once, in
@@ -86,12 +86,12 @@ func (b *budget) checkExhausted() *trivetpb.Problem {
 	if b.deferred {
 		return trivetpb.NewDeferral()
 	}
-	if b.maxWalked < MaxWalkedKeys {
+	if b.maxWalked < maxWalkedKeys {
 		return problemf(trivetpb.Code_OVERLOADED, "other requests are reading large ranges or documents: retry")
 	}
 	p := problemf(trivetpb.Code_TOO_LARGE,
-		"the request visits more than %d keys, counting recently deleted keys and every 16 bytes of parsed JSON: use smaller ranges or documents, or split the request", MaxWalkedKeys)
-	p.Limit = MaxWalkedKeys
+		"the request visits more than %d keys, counting recently deleted keys and every 16 bytes of parsed JSON: use smaller ranges or documents, or split the request", maxWalkedKeys)
+	p.Limit = maxWalkedKeys
 	return p
 }
 

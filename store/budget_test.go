@@ -75,7 +75,7 @@ func TestCommandThatScansTooManyKeysIsRefused(t *testing.T) {
 			walked, p := walkedBy(restored(t, s), row.op)
 			require.Nil(t, p)
 			if !row.allowed {
-				require.Greater(t, walked, uint64(MaxWalkedKeys))
+				require.Greater(t, walked, uint64(maxWalkedKeys))
 			}
 
 			apply(t, s, levelEntry(levelBounded))
@@ -88,14 +88,14 @@ func TestCommandThatScansTooManyKeysIsRefused(t *testing.T) {
 			}
 			require.Equal(t, trivetpb.Code_TOO_LARGE, r.Problem.GetCode())
 			require.Contains(t, r.Problem.Detail, "use smaller ranges")
-			require.EqualValues(t, MaxWalkedKeys, r.Problem.Limit)
+			require.EqualValues(t, maxWalkedKeys, r.Problem.Limit)
 			require.Equal(t, before.Revision, s.Revision())
 			if ReadOnly(row.op) {
-				require.Equal(t, trivetpb.Code_TOO_LARGE, v.Do(row.op).Problem.GetCode())
+				require.Equal(t, trivetpb.Code_TOO_LARGE, v.DoInSteps(row.op, nil).Problem.GetCode())
 			}
 			walked, p = walkedBy(restored(t, s), row.op)
 			require.NotNil(t, p)
-			require.Less(t, walked, uint64(MaxWalkedKeys+keys))
+			require.Less(t, walked, uint64(maxWalkedKeys+keys))
 		})
 	}
 }
@@ -270,12 +270,12 @@ func TestOldRevisionStaysReadableAfterManyWrites(t *testing.T) {
 	for range 1000 {
 		e.Commands = append(e.Commands, opCommand(putOp("busy", "")))
 	}
-	for range MaxWalkedKeys/1000 + 1 {
+	for range maxWalkedKeys/1000 + 1 {
 		apply(t, s, e)
 	}
 	page := rangeOp("key", "kez")
 	page.GetRange().Limit = 100
-	got := view(t, s, old).Do(page)
+	got := view(t, s, old).DoInSteps(page, nil)
 	require.Nil(t, got.Problem)
 	require.Len(t, got.GetRange().Items, 100)
 	require.EqualValues(t, 3000, got.GetRange().Count)

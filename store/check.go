@@ -49,8 +49,8 @@ var hardLimits = Limits{MaxValueBytes: HardMaxValueBytes, MaxTxnOps: HardMaxTxnO
 type bounds struct {
 	Limits
 	longestTTL uint64 // in ms
-	etcd       bool   // the features of LevelEtcd are allowed
-	data       bool   // the features of LevelData are allowed
+	etcd       bool   // the features of levelEtcd are allowed
+	data       bool   // the features of levelData are allowed
 	// objectPatches refuses a merge patch that would replace the document.
 	objectPatches bool
 }
@@ -60,7 +60,7 @@ func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true
 
 // boundsAt returns the hard limits at a level.
 func boundsAt(level uint64) bounds {
-	return bounds{hardLimits, longestTTL(level), level >= LevelEtcd, level >= LevelData, level >= levelDocuments}
+	return bounds{hardLimits, longestTTL(level), level >= levelEtcd, level >= levelData, level >= levelDocuments}
 }
 
 func (l Limits) withDefaults() Limits {

@@ -55,8 +55,8 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 	case *trivetpb.Command_QuotaSet:
 		return checkQuotaPrefix(c.QuotaSet.Prefix)
 	case *trivetpb.Command_Advance:
-		if n := c.Advance.AtLeast; n > MaxBackupRevision {
-			return problemf(trivetpb.Code_BAD_REQUEST, "cannot advance to revision %d: the maximum is %d", n, uint64(MaxBackupRevision))
+		if n := c.Advance.AtLeast; n > maxBackupRevision {
+			return problemf(trivetpb.Code_BAD_REQUEST, "cannot advance to revision %d: the maximum is %d", n, uint64(maxBackupRevision))
 		}
 	case *trivetpb.Command_PoolPut:
 		return checkPoolPut(c.PoolPut, longestTTL)

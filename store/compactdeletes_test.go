@@ -25,7 +25,7 @@ func TestCompactDeletesReturnsAllDeletedKeysOrReportsThemUnknown(t *testing.T) {
 	for _, c := range []struct {
 		level         uint64
 		deleted, kept int
-	}{{Level, 16, 16}, {Level, 17, 0}, {LevelEtcd, 1, 0}} {
+	}{{Level, 16, 16}, {Level, 17, 0}, {levelEtcd, 1, 0}} {
 		original := compactedAtDelete(t, c.level, c.deleted)
 		for _, s := range []*Store{original, restored(t, original)} {
 			apply(t, s, levelEntry(Level))

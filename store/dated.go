@@ -82,7 +82,7 @@ func mayBeDue(deadlineMS, unixMS uint64) bool {
 
 // expireDated ends the earliest overdue leases.
 func (a *applier) expireDated() {
-	if a.settings.Level < LevelMeter {
+	if a.settings.Level < levelMeter {
 		a.expireDatedFixed()
 	} else {
 		a.expireDatedUntil(datedShare)
@@ -255,7 +255,7 @@ func (info *SnapshotInfo) Overdue(unixMS uint64) (keys, jobs uint64) {
 	return count(info.dates.keys), count(info.dates.jobs)
 }
 
-// datedIn returns what in the operation needs LevelDated; "" if nothing does.
+// datedIn returns what in the operation needs levelDated; "" if nothing does.
 func datedIn(op *trivetpb.Op) string {
 	switch {
 	case op.GetPut().GetExpiresAtMs() != 0:

@@ -50,7 +50,7 @@ type due struct {
 
 func (d *due) isDue(clockMS uint64) bool { return d.deadlineMS <= clockMS && d.deadlineMS != never }
 
-// deadlineClass groups deadlines that may wait behind each other. From LevelMeter, each class has its own share
+// deadlineClass groups deadlines that may wait behind each other. From levelMeter, each class has its own share
 // of background work.
 type deadlineClass uint8
 

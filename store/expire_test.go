@@ -84,10 +84,10 @@ func TestOneExpireCommandEndsALimitedNumberOfLeasesAndKeys(t *testing.T) {
 			apply(t, s, &trivetpb.Entry{ClockMs: 2000, Commands: []*trivetpb.Command{expire()}})
 		}
 		require.Equal(t, s.Stats(), s2.Stats(), "which ones are ended first is part of the state")
-		require.Equal(t, max(before, MaxExpired)-MaxExpired, s.Stats().Leases)
+		require.Equal(t, max(before, maxExpired)-maxExpired, s.Stats().Leases)
 		commands++
 	}
-	require.Equal(t, (leases+MaxExpired-1)/MaxExpired, commands)
+	require.Equal(t, (leases+maxExpired-1)/maxExpired, commands)
 
 	// Keys: 1,500 + 1,500 are within the limit, and the third lease waits. The large lease ends
 	// alone.
@@ -109,7 +109,7 @@ func TestOneExpireCommandEndsALimitedNumberOfLeasesAndKeys(t *testing.T) {
 		left = append(left, s.Stats().Leases)
 	}
 	require.Equal(t, []uint64{2, 0}, left)
-	many(MaxExpiredKeys + 1)
+	many(maxExpiredKeys + 1)
 	many(1)
 	for s.Stats().Leases > 0 {
 		apply(t, s, &trivetpb.Entry{ClockMs: 9000, Commands: []*trivetpb.Command{expire()}})

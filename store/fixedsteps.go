@@ -7,16 +7,16 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// Below LevelMeter, each kind of work had a limit of its own. Members must still apply such entries as
+// Below levelMeter, each kind of work had a limit of its own. Members must still apply such entries as
 // those releases do, so nothing here may change.
 const (
-	// MaxExpired and MaxExpiredKeys limit one Expire command below LevelMeter. A lease is always deleted
+	// maxExpired and maxExpiredKeys limit one Expire command below levelMeter. A lease is always deleted
 	// completely.
-	MaxExpired     = 256
-	MaxExpiredKeys = 4096
-	// MaxDeletedArrayEntries limits the entries for array elements that a command's range deletes remove
-	// below LevelMeter.
-	MaxDeletedArrayEntries = 1024 * MaxIndexedElements * MaxIndexesPerKey
+	maxExpired     = 256
+	maxExpiredKeys = 4096
+	// maxDeletedArrayEntries limits the entries for array elements that a command's range deletes remove
+	// below levelMeter.
+	maxDeletedArrayEntries = 1024 * maxIndexedElements * maxIndexesPerKey
 
 	// countStepKeys is the number of existing keys that one command counts for a new quota.
 	countStepKeys = 4096
@@ -35,15 +35,15 @@ func (a *applier) expireFixed(buildKeys uint32) {
 		a.buildStep(x, afterKeys(int(min(cmp.Or(buildKeys, buildStepKeys), buildStepKeys))))
 	}
 	deleted := 0
-	for ended := range MaxExpired {
+	for ended := range maxExpired {
 		next := a.earliest()
 		if !next.isDue(a.clockMS) {
 			return
 		}
-		if l, _ := a.leases.get(next.id); next.kind == dueLease && ended > 0 && deleted+l.run.keys.Len() > MaxExpiredKeys {
+		if l, _ := a.leases.get(next.id); next.kind == dueLease && ended > 0 && deleted+l.run.keys.Len() > maxExpiredKeys {
 			return
 		}
-		if deleted += a.end(next); next.kind == duePool && deleted > MaxExpiredKeys {
+		if deleted += a.end(next); next.kind == duePool && deleted > maxExpiredKeys {
 			return
 		}
 	}
@@ -61,9 +61,9 @@ func (a *applier) expireDatedFixed() {
 }
 
 // limitArrayEntries adds the index entries for array elements of a key that a range delete removes to the
-// command's total, and fails beyond MaxDeletedArrayEntries. It does nothing from LevelMeter on.
+// command's total, and fails beyond maxDeletedArrayEntries. It does nothing from levelMeter on.
 func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
-	if a.settings.Level >= LevelMeter {
+	if a.settings.Level >= levelMeter {
 		return nil
 	}
 	old := a.oldSource(c.Newest())
@@ -72,10 +72,10 @@ func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
 			a.rangedEntries += x.countEntries(old.held(x, c).values)
 		}
 	}
-	if a.rangedEntries <= MaxDeletedArrayEntries {
+	if a.rangedEntries <= maxDeletedArrayEntries {
 		return nil
 	}
-	p := problemf(trivetpb.Code_TOO_LARGE, "the keys have more than %d index entries for array elements: delete smaller ranges", MaxDeletedArrayEntries)
-	p.Limit = MaxDeletedArrayEntries
+	p := problemf(trivetpb.Code_TOO_LARGE, "the keys have more than %d index entries for array elements: delete smaller ranges", maxDeletedArrayEntries)
+	p.Limit = maxDeletedArrayEntries
 	return p
 }

@@ -143,7 +143,7 @@ func FuzzCheck(f *testing.F) {
 		v, err := s.View(0)
 		require.NoError(t, err)
 		defer v.Close()
-		problem, r := Check(op, Limits{}), v.Do(op)
+		problem, r := Check(op, Limits{}), v.DoInSteps(op, nil)
 		require.True(t, (r.Result == nil) != (r.Problem == nil))
 		if problem == nil && ReadOnly(op) {
 			require.Nil(t, r.Problem)

@@ -105,8 +105,8 @@ func TestGoldenEntryOfEveryCommand(t *testing.T) {
 	require.Equal(t, map[string]string{"leased": "1", "ttl": "2", "n": "1"}, contents(view(t, s, 0)))
 	got := withoutHash(s.Stats())
 	require.Equal(t, Stats{
-		Index: 1, Revision: 4, CompactRevision: 1, ClockMS: 10_000, Keys: 3, Bytes: 3*ItemOverheadBytes + 13,
-		HistoryRevisions: 3, HistoryBytes: 3*ItemOverheadBytes + 13,
+		Index: 1, Revision: 4, CompactRevision: 1, ClockMS: 10_000, Keys: 3, Bytes: 3*itemOverheadBytes + 13,
+		HistoryRevisions: 3, HistoryBytes: 3*itemOverheadBytes + 13,
 		Leases: 4, Locks: 1, Sessions: 2, Answers: 2, AnswerBytes: got.AnswerBytes, Settings: got.Settings,
 	}, got)
 	require.EqualValues(t, 691, got.AnswerBytes, "what an answer counts is part of the state")
@@ -149,10 +149,10 @@ func TestGoldenSnapshotOfFormat1(t *testing.T) {
 	require.ErrorIs(t, New().Restore(bytes.NewReader(later)), ErrSnapshotCorrupt)
 }
 
-// goldenHash6 is the state hash after the golden entry of LevelEtcd.
+// goldenHash6 is the state hash after the golden entry of levelEtcd.
 const goldenHash6 uint64 = 0x91d93c480ca3a32a
 
-// TestGoldenEntryOfLevel6 is TestGoldenEntry for what came with LevelEtcd.
+// TestGoldenEntryOfLevel6 is TestGoldenEntry for what came with levelEtcd.
 func TestGoldenEntryOfLevel6(t *testing.T) {
 	kept := leasePut("k", "", 0)
 	kept.GetPut().KeepValue = true
@@ -175,7 +175,7 @@ func TestGoldenEntryOfLevel6(t *testing.T) {
 	old := &trivetpb.Entry{}
 	require.NoError(t, old.UnmarshalVT(data))
 	s := New()
-	apply(t, s, levelEntry(LevelEtcd))
+	apply(t, s, levelEntry(levelEtcd))
 	results := apply(t, s, old)
 	for _, r := range results {
 		require.Nil(t, r.Problem)

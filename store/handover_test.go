@@ -28,7 +28,7 @@ func keyedPutOf(token uint64) *trivetpb.Command {
 }
 
 func TestAFormerOwnersWriteDoesNotUseUpItsIdempotencyKey(t *testing.T) {
-	s, former, current := handedOver(t, LevelHandover)
+	s, former, current := handedOver(t, levelHandover)
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(former))
 	require.Empty(t, s.CachedWrites("request"))
 	require.False(t, fine(t, s, 0, keyedPutOf(current)).Replayed)
@@ -36,21 +36,21 @@ func TestAFormerOwnersWriteDoesNotUseUpItsIdempotencyKey(t *testing.T) {
 }
 
 func TestLevel10CachesAFormerOwnersFailure(t *testing.T) {
-	s, former, current := handedOver(t, LevelHandover-1)
+	s, former, current := handedOver(t, levelHandover-1)
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(former))
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(current))
 }
 
 // A write that was reported as not applied must stay so, even if a late copy arrives when its guards hold.
 func TestAGuardFailureIsCachedIfTheGuardCouldHoldLater(t *testing.T) {
-	s, _, current := handedOver(t, LevelHandover)
+	s, _, current := handedOver(t, levelHandover)
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(current+2))
 	fine(t, s, 0, join("b", "three", "h:1"))
 	owner, _, _ := s.PoolOwner("b", 0)
 	require.Equal(t, current+2, owner.Token)
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(current+2))
 
-	s, _, current = handedOver(t, LevelHandover)
+	s, _, current = handedOver(t, levelHandover)
 	locked := keyedPutOf(current)
 	locked.Guards = append(locked.Guards, &trivetpb.Guard{Lock: []byte("l"), Token: 1})
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, locked)

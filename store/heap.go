@@ -54,7 +54,7 @@ func (in *snapshotReader) heapBytes() uint64 {
 // and groups.
 func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 	// sortHeapBytes is the memory that an index entry needs beyond its charge while the index is sorted. For
-	// one entry per key, the slack in ItemOverheadBytes covers half of it.
+	// one entry per key, the slack in itemOverheadBytes covers half of it.
 	const sortHeapBytes = 24
 	// groupLoadBytes is an allowance for loading each grouped job. Without it, restoring the largest admitted
 	// backup of such jobs peaks at the memory limit.

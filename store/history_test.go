@@ -33,7 +33,7 @@ func TestHistoryIsCompactedByAge(t *testing.T) {
 func TestHistoryIsCompactedBySize(t *testing.T) {
 	s := New()
 	value := make([]byte, HardMaxValueBytes)
-	const fit = MaxHistoryBytes / (HardMaxValueBytes + ItemOverheadBytes + 1)
+	const fit = MaxHistoryBytes / (HardMaxValueBytes + itemOverheadBytes + 1)
 	for range fit {
 		do(t, s, &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("a"), Value: value}}})
 	}

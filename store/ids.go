@@ -26,7 +26,7 @@ func (st *state) generateID() uint64 {
 // deadline expire in ID order, so jobs that are due together become ready in commit order.
 func (st *state) generateLeaseID(l *lease) uint64 {
 	const first = 1 << 40 // above the IDs that people type
-	if l.delay && st.settings.Level >= LevelGroups {
+	if l.delay && st.settings.Level >= levelGroups {
 		for range 4 { // a caller may have chosen a long run of these IDs
 			if id, ok := st.tryID(first + st.nextID); ok {
 				return id

@@ -13,16 +13,16 @@ import (
 // Limits of indexes. Apply enforces them, so they must never change.
 const (
 	MaxIndexes        = 64
-	MaxIndexesPerKey  = 8
-	MaxIndexNameBytes = 128
-	MaxIndexFields    = 4
-	// MaxIndexedBytes limits the total size of the field values in one index entry.
-	MaxIndexedBytes = 1024
-	// MaxIndexedElements limits an indexed array, and MaxIndexedArrayBytes the values of all its entries.
-	MaxIndexedElements   = 64
-	MaxIndexedArrayBytes = 8 << 10
-	// IndexEntryOverheadBytes is the most that the quota charges for an entry beyond its key and values.
-	IndexEntryOverheadBytes = 128
+	maxIndexesPerKey  = 8
+	maxIndexNameBytes = 128
+	maxIndexFields    = 4
+	// maxIndexedBytes limits the total size of the field values in one index entry.
+	maxIndexedBytes = 1024
+	// maxIndexedElements limits an indexed array, and maxIndexedArrayBytes the values of all its entries.
+	maxIndexedElements   = 64
+	maxIndexedArrayBytes = 8 << 10
+	// indexEntryOverheadBytes is the most that the quota charges for an entry beyond its key and values.
+	indexEntryOverheadBytes = 128
 )
 
 // From levelIndexOptions, an entry is charged twice its values, which covers a half-empty page, and
@@ -168,7 +168,7 @@ func (t *indexTotals) add(def *indexDefinition, key string, held indexed, sign i
 		t.documents += n
 	}
 	for values := range def.entriesIn(held.values) {
-		bytes := uint64(len(key) + len(values) + IndexEntryOverheadBytes)
+		bytes := uint64(len(key) + len(values) + indexEntryOverheadBytes)
 		t.count += n
 		t.bytes += n * bytes
 		t.packedBytes += n * min(bytes, uint64(2*len(values))+packedEntryBytes+bit(held.cached)*cachedEntryBytes)

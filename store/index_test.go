@@ -145,7 +145,7 @@ func TestUniqueIndexRejectsDuplicatesButAllowsSwappingValuesInATxn(t *testing.T)
 	p := refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(patchOp("u/2", `{"e":"a"}`)))
 	require.Equal(t, []any{trivetpb.Code_NOT_UNIQUE, "email"}, []any{p.Cause(), p.Index})
 	require.NotContains(t, p.Detail, "secret")
-	for value, why := range map[string]string{"{": "not valid JSON", `{"e":1}`: `"/e" must be a string`, `{"e":"` + strings.Repeat("x", MaxIndexedBytes+1) + `"}`: "exceed 1024 bytes"} {
+	for value, why := range map[string]string{"{": "not valid JSON", `{"e":1}`: `"/e" must be a string`, `{"e":"` + strings.Repeat("x", maxIndexedBytes+1) + `"}`: "exceed 1024 bytes"} {
 		require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(putOp("u/3", value))).Detail, why)
 	}
 	fine(t, s, 0, opCommand(txnOp(patchOp("u/2", `{"e":"a"}`), patchOp("u/secret", `{"e":"b"}`))))
@@ -190,10 +190,10 @@ func TestIndexPrefixCountAndQuotaLimitsAreEnforced(t *testing.T) {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, createIndex(indexSpec("x", prefix, false, "/a")))
 	}
 	for i := range MaxIndexes {
-		if i == MaxIndexesPerKey {
+		if i == maxIndexesPerKey {
 			refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, createIndex(indexSpec("x", "k", false, "/a")))
 		}
-		require.True(t, fine(t, s, 0, createIndex(indexSpec(fmt.Sprint(i), fmt.Sprint("k", i/MaxIndexesPerKey), false, "/a"))).GetIndex().Changed)
+		require.True(t, fine(t, s, 0, createIndex(indexSpec(fmt.Sprint(i), fmt.Sprint("k", i/maxIndexesPerKey), false, "/a"))).GetIndex().Changed)
 	}
 	refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, createIndex(indexSpec("x", "other", false, "/a")))
 	refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, createIndex(indexSpec("0", "k0", true, "/a")))

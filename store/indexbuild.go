@@ -12,7 +12,7 @@ import (
 )
 
 // The first step of a build indexes at most buildStepKeys live keys and, unless its first key alone is larger,
-// buildStepBytes of values. Below LevelMeter, later steps have the same limits. Both constants are part of the
+// buildStepBytes of values. Below levelMeter, later steps have the same limits. Both constants are part of the
 // state machine.
 const (
 	buildStepKeys  = 1000
@@ -160,16 +160,16 @@ func checkIndexCount(indexes []*index) *trivetpb.Problem {
 		for _, other := range indexes {
 			covering += int(bit(strings.HasPrefix(x.prefix, other.prefix)))
 		}
-		if covering > MaxIndexesPerKey {
-			return problemf(trivetpb.Code_INDEX_CONFLICT, "keys with the prefix %q already have the maximum of %d indexes", x.prefix, MaxIndexesPerKey)
+		if covering > maxIndexesPerKey {
+			return problemf(trivetpb.Code_INDEX_CONFLICT, "keys with the prefix %q already have the maximum of %d indexes", x.prefix, maxIndexesPerKey)
 		}
 	}
 	return nil
 }
 
 func checkIndexName(name string) *trivetpb.Problem {
-	if name == "" || len(name) > MaxIndexNameBytes || !onlyAlnumOr(keyBytes(name), namePunctuation) || name[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "an index name must have 1 to %d letters, digits or %s, and not start with a dot", MaxIndexNameBytes, namePunctuation)
+	if name == "" || len(name) > maxIndexNameBytes || !onlyAlnumOr(keyBytes(name), namePunctuation) || name[0] == '.' {
+		return problemf(trivetpb.Code_BAD_REQUEST, "an index name must have 1 to %d letters, digits or %s, and not start with a dot", maxIndexNameBytes, namePunctuation)
 	}
 	return nil
 }
@@ -184,8 +184,8 @@ func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 			return problemf(trivetpb.Code_BAD_REQUEST, "the prefix %q overlaps %q, which cannot be indexed", prefix, internal)
 		}
 	}
-	if len(spec.Fields) == 0 || len(spec.Fields) > MaxIndexFields {
-		return problemf(trivetpb.Code_BAD_REQUEST, "an index must have 1 to %d fields", MaxIndexFields)
+	if len(spec.Fields) == 0 || len(spec.Fields) > maxIndexFields {
+		return problemf(trivetpb.Code_BAD_REQUEST, "an index must have 1 to %d fields", maxIndexFields)
 	}
 	for i, f := range spec.Fields {
 		if p := checkMember(f.Field); p != nil {
@@ -194,8 +194,8 @@ func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 		if f.FoldAscii && f.Type != trivetpb.IndexField_TEXT {
 			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: only text can be folded", f.Field)
 		}
-		if len(f.Default) > MaxIndexedBytes {
-			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: the default exceeds %d bytes", f.Field, MaxIndexedBytes)
+		if len(f.Default) > maxIndexedBytes {
+			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: the default exceeds %d bytes", f.Field, maxIndexedBytes)
 		}
 		if _, ok := encodeValue(f, keyBytes(f.Default)); !ok && f.Default != "" {
 			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: the default must be %s", f.Field, fieldTypes[f.Type])

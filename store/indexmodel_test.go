@@ -159,7 +159,7 @@ func TestIndexQueriesWithTextBoundsAndPrefixesMatchTheModel(t *testing.T) {
 		for range r.IntN(4) {
 			w += oneOf(r, "\x00", "\x01", "a", "A", "ÿ", "\U0010ffff")
 		}
-		return oneOf(r, w, w, w, w, strings.Repeat("a", MaxIndexedBytes-30)+w)
+		return oneOf(r, w, w, w, w, strings.Repeat("a", maxIndexedBytes-30)+w)
 	}
 	quoted := func(w string) []byte { text, _ := json.Marshal(w); return text }
 	model := map[string][]string{}
@@ -181,7 +181,7 @@ func TestIndexQueriesWithTextBoundsAndPrefixesMatchTheModel(t *testing.T) {
 			q, want := IndexQuery{Limit: 1 + r.IntN(50), Reverse: r.IntN(2) == 0}, slices.Clone(all)
 			restrict := func(bound *[]byte, holds func(value, bound string) bool) {
 				w := []rune(model[oneOf(r, all...)][0])
-				text := string(w[:max(0, len(w)-r.IntN(3))]) + oneOf(r, "", "", "", "\x00", strings.Repeat("a", 2*MaxIndexedBytes))
+				text := string(w[:max(0, len(w)-r.IntN(3))]) + oneOf(r, "", "", "", "\x00", strings.Repeat("a", 2*maxIndexedBytes))
 				*bound = quoted(text)
 				want = slices.DeleteFunc(want, func(key string) bool { return !holds(fold(model[key][0]), fold(text)) })
 			}
@@ -237,7 +237,7 @@ func TestStrictIndexNeedsLevel9AndStaysStrictAfterARestore(t *testing.T) {
 	other := storeAt(t, levelStrict)
 	fine(t, other, 0, uploadAll(1, snapshotOf(t, s).Bytes(), 1<<20)...)
 	for _, s := range []*Store{s, restored(t, s), other} {
-		p := refused(t, s, 0, bad, opCommand(putOp("a/1", tagsUpTo(MaxIndexedElements+1))))
+		p := refused(t, s, 0, bad, opCommand(putOp("a/1", tagsUpTo(maxIndexedElements+1))))
 		require.Equal(t, trivetpb.Code_NOT_INDEXABLE, p.Reason)
 		require.Contains(t, p.Detail, `strict index "tags" rejects key "a/1": field "/tags" must be an array of at most 64`)
 	}
@@ -251,8 +251,8 @@ func TestAStrictIndexMatchesTheModel(t *testing.T) {
 	for i := range buildStepKeys + 1 {
 		do(t, s, putOp(fmt.Sprintf("a/4-%04d", i), "{}"))
 	}
-	good := []string{`{"tags":[1]}`, `{"tags":[1,2]}`, `{"tags":[]}`, `{"tags":null}`, `{}`, tagsUpTo(MaxIndexedElements)}
-	bad := []string{`{"tags":[null]}`, `{"tags":1}`, `{"pad":"\ud83d"}`, ``, tagsUpTo(MaxIndexedElements + 1)}
+	good := []string{`{"tags":[1]}`, `{"tags":[1,2]}`, `{"tags":[]}`, `{"tags":null}`, `{}`, tagsUpTo(maxIndexedElements)}
+	bad := []string{`{"tags":[null]}`, `{"tags":1}`, `{"pad":"\ud83d"}`, ``, tagsUpTo(maxIndexedElements + 1)}
 	state, model, seen := trivetpb.SnapshotIndex_State(absent), map[string]string{}, map[string]bool{}
 	violates := func(key, value string) bool {
 		return slices.Contains(bad, value) && (state == ready || state == building && key <= "a/4")
@@ -328,7 +328,7 @@ func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 	require.Contains(t, refused(t, s, 0, bad, createIndex(decimalIndex("x", false, "/tags", "/tags"))).Detail, "only one")
 	spec := decimalIndex("x", true, "/tags", "/rank")
 	fine(t, s, 0, createIndex(spec))
-	for _, spec.Fields[1].Default = range []string{"null", `"two"`, "[2]", "{", "2." + strings.Repeat("0", MaxIndexedBytes)} {
+	for _, spec.Fields[1].Default = range []string{"null", `"two"`, "[2]", "{", "2." + strings.Repeat("0", maxIndexedBytes)} {
 		require.Contains(t, refused(t, s, 0, bad, createIndex(spec)).Detail, "the default")
 	}
 	spec.Fields[1].Default = "3"
@@ -338,10 +338,10 @@ func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 
 	wide := decimalIndex("wide", true, "/tags")
 	wide.Fields[0].Default, wide.Fields = "7", append(wide.Fields, &trivetpb.IndexField{Field: "/pad"})
-	fine(t, s, 0, createIndex(wide), opCommand(putOp("a/1", tagsUpTo(MaxIndexedElements))), opCommand(putOp("a/2", `{"tags":[99,99]}`)), opCommand(putOp("a/3", `{"pad":""}`)))
+	fine(t, s, 0, createIndex(wide), opCommand(putOp("a/1", tagsUpTo(maxIndexedElements))), opCommand(putOp("a/2", `{"tags":[99,99]}`)), opCommand(putOp("a/3", `{"pad":""}`)))
 	fine(t, s, 0, opCommand(putOp("a/4", `{"tags":[ ],"pad":""}`)))
 	for value, why := range map[string]string{
-		tagsUpTo(MaxIndexedElements + 1): "at most 64", `{"tags":1}`: "an array", `{"tags":[null]}`: "an array", `{"tags":[{"a":[1]}]}`: "an array",
+		tagsUpTo(maxIndexedElements + 1): "at most 64", `{"tags":1}`: "an array", `{"tags":[null]}`: "an array", `{"tags":[{"a":[1]}]}`: "an array",
 		`{"tags":[98,99],"rank":2}`: "same values", `{"tags":[7],"rank":1,"pad":""}`: "same values",
 		`{"rank":1,"pad":"` + strings.Repeat("x", 200) + `",` + tagsUpTo(50)[1:]: "8192 in all",
 	} {
@@ -350,7 +350,7 @@ func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 	one := [][]byte{[]byte("1")}
 	for why, q := range map[string]IndexQuery{
 		"each element": {In: one}, "restricts 3": {Equal: one, In: one, End: one[0]}, "cannot be combined": {Equal: one, Offset: 1, After: one[0]},
-		"maximum is 1000": {Equal: one, In: slices.Repeat(one, MaxInValues+1)}, "is 10000": {Equal: one, In: one, Offset: MaxInOffset + 1},
+		"maximum is 1000": {Equal: one, In: slices.Repeat(one, MaxInValues+1)}, "is 10000": {Equal: one, In: one, Offset: maxInOffset + 1},
 		`with "start_after"`: {Equal: one, Start: one[0], StartAfter: one[0]}, `with "end_at"`: {Equal: one, End: one[0], EndAt: one[0]},
 		`"/rank", which is not a text`: {Equal: one, Prefix: []byte(`"1"`)}, "restricts 4": {Equal: slices.Repeat(one, 3), Prefix: []byte(`""`)},
 		"must be a number": {Equal: one, In: [][]byte{[]byte("null")}},
@@ -361,10 +361,10 @@ func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 }
 
 func TestEachIndexedArrayElementCountsTowardWorkLimits(t *testing.T) {
-	s, keys := storeAt(t, levelIndexOptions), MaxDeletedArrayEntries/MaxIndexedElements+1
+	s, keys := storeAt(t, levelIndexOptions), maxDeletedArrayEntries/maxIndexedElements+1
 	puts := make([]*trivetpb.Op, keys)
 	for i := range puts {
-		puts[i] = putOp(fmt.Sprintf("a/%04d", i), tagsUpTo(MaxIndexedElements))
+		puts[i] = putOp(fmt.Sprintf("a/%04d", i), tagsUpTo(maxIndexedElements))
 	}
 	do(t, s, puts...)
 	fine(t, s, 0, createIndex(decimalIndex("x", false, "/tags")))
@@ -375,7 +375,7 @@ func TestEachIndexedArrayElementCountsTowardWorkLimits(t *testing.T) {
 	for s.state.building() != nil {
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 	}
-	require.EqualValues(t, MaxDeletedArrayEntries, apply(t, s, entryOf(0, deleteRangeOp("a/", "a0")))[0].Problem.GetLimit())
+	require.EqualValues(t, maxDeletedArrayEntries, apply(t, s, entryOf(0, deleteRangeOp("a/", "a0")))[0].Problem.GetLimit())
 	require.Nil(t, apply(t, s, entryOf(0, deleteRangeOp("a/", "a/01")))[0].Problem)
 }
 

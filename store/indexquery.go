@@ -17,7 +17,7 @@ import (
 // Limits of a query with In, which merges a range for each value.
 const (
 	MaxInValues = 1000
-	MaxInOffset = 10_000
+	maxInOffset = 10_000
 )
 
 // IndexQuery selects a page of an index. Values are JSON scalars.
@@ -90,7 +90,7 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 }
 
 // maxCheckedMatches limits the matches that OverdueMatches examines.
-const maxCheckedMatches = MaxRangeItems + MaxInOffset
+const maxCheckedMatches = MaxRangeItems + maxInOffset
 
 // OverdueMatches is like [Store.Overdue] for the documents on which a query's page depends. If counted is set,
 // it covers all documents that the page's Count includes. It returns false if there are too many to examine.
@@ -163,8 +163,8 @@ func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {
 		return problemf(bad, `"offset" cannot be combined with "after": send it only for the first page`)
 	case len(q.In) > MaxInValues:
 		return problemf(bad, `"in" has %d values; the maximum is %d`, len(q.In), MaxInValues)
-	case q.In != nil && q.Offset > MaxInOffset:
-		return problemf(bad, `the offset is %d; the maximum with "in" is %d: continue with "after" instead`, q.Offset, MaxInOffset)
+	case q.In != nil && q.Offset > maxInOffset:
+		return problemf(bad, `the offset is %d; the maximum with "in" is %d: continue with "after" instead`, q.Offset, maxInOffset)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexRe
 			if ctx.Err() != nil || !yield(item) {
 				return
 			}
-			if bytes += len(item.Value) + ItemOverheadBytes; bytes > 64<<10 {
+			if bytes += len(item.Value) + itemOverheadBytes; bytes > 64<<10 {
 				bytes = 0
 				runtime.Gosched() // requests go first on a busy CPU
 			}

@@ -10,7 +10,7 @@ import (
 	"trivet/store/internal/validate"
 )
 
-// Removing a document's index entries costs many times as much as deleting its key. From LevelMeter, a
+// Removing a document's index entries costs many times as much as deleting its key. From levelMeter, a
 // large delete erases all its keys at one revision, but leaves most entries to background work. Those
 // entries, and their documents, are stale. The invariants are:
 //
@@ -35,7 +35,7 @@ func staleHash(key string) uint64 { return mix(hashStale, textHash(key)) }
 
 // eagerWork returns the limit for unindexErased.
 func (a *applier) eagerWork() uint64 {
-	if a.settings.Level < LevelMeter {
+	if a.settings.Level < levelMeter {
 		return never
 	}
 	return a.store.eagerWork
@@ -186,7 +186,7 @@ func (v *View) writeStale(out *recordWriter) {
 func (in *nonKeyReader) addStale(m *trivetpb.SnapshotStale) string {
 	in.backlog.worker.Wait() // a corrupt file may have a stale document among the keys
 	switch {
-	case m == nil || validate.HasUnknown(m) || in.rest.settings.Level < LevelMeter:
+	case m == nil || validate.HasUnknown(m) || in.rest.settings.Level < levelMeter:
 		return "a stale document has an unknown field"
 	case len(m.Key) > MaxKeyBytes || len(m.Value) > HardMaxValueBytes:
 		return "a stale document is too large"

@@ -31,7 +31,7 @@ func finishBackground(t testing.TB, s *Store) {
 
 func TestLargeDeletesLeaveIndexEntryRemovalToLaterExpireCommands(t *testing.T) {
 	longtest.Skip(t)
-	const documents, tags = 9000, 64 // more entries than a range delete could remove below LevelMeter
+	const documents, tags = 9000, 64 // more entries than a range delete could remove below levelMeter
 	s, lease := taggedStore(t, documents, tags)
 	file := snapshotOf(t, s)
 	for name, c := range map[string]*trivetpb.Command{"range": opCommand(deleteRangeOp("d/", "d0")), "revocation": revoke(lease), "expiry": expire()} {
@@ -194,10 +194,10 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	for _, s := range []*Store{s, backup} {
 		require.Equal(t, quota(s).LimitBytes, quota(s).UsedBytes)
 		fineFast(t, s, dropIndex("tags"))
-		require.Equal(t, s.Stats().Bytes-uint64(len("otherteam")+ItemOverheadBytes), quota(s).UsedBytes)
+		require.Equal(t, s.Stats().Bytes-uint64(len("otherteam")+itemOverheadBytes), quota(s).UsedBytes)
 		restored(t, s)
 	}
-	refused(t, storeAt(t, LevelMeter-1), 0, trivetpb.Code_BAD_REQUEST, quotaWithIndexes("d/", 1, true))
+	refused(t, storeAt(t, levelMeter-1), 0, trivetpb.Code_BAD_REQUEST, quotaWithIndexes("d/", 1, true))
 }
 
 func TestQuotaCheckAfterARangeDeleteDoesBoundedIndexCleanup(t *testing.T) {

@@ -93,7 +93,7 @@ func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid
 			return unindexable
 		}
 	}
-	limit := MaxIndexedBytes + 2*len(def.fields) // the two-byte terminator of a text does not count toward the limit
+	limit := maxIndexedBytes + 2*len(def.fields) // the two-byte terminator of a text does not count toward the limit
 	switch {
 	case len(encoded) > limit:
 		return unindexable
@@ -111,7 +111,7 @@ func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid
 	total := 0
 	for _, element := range elements {
 		size := len(encoded) + len(element)
-		if total += size - 2*len(def.fields); size > limit || total > MaxIndexedArrayBytes {
+		if total += size - 2*len(def.fields); size > limit || total > maxIndexedArrayBytes {
 			return unindexable
 		}
 		list = binary.BigEndian.AppendUint16(list, uint16(size))
@@ -159,7 +159,7 @@ func encodeElements(f *trivetpb.IndexField, array []byte) (elements []string, ok
 	var buffer [128]byte
 	for element := range jsondoc.Elements(array) {
 		encoded, ok := appendValue(buffer[:0], f, element)
-		if !ok || len(elements) == MaxIndexedElements {
+		if !ok || len(elements) == maxIndexedElements {
 			return nil, false
 		}
 		elements = append(elements, string(encoded))
@@ -206,7 +206,7 @@ func (def *indexDefinition) whyOmitted(text []byte) string {
 			}
 		case f.Each:
 			if elements, ok := encodeElements(f, value); !ok {
-				return fmt.Sprintf("field %q must be an array of at most %d values, each %s", f.Field, MaxIndexedElements, fieldTypes[f.Type])
+				return fmt.Sprintf("field %q must be an array of at most %d values, each %s", f.Field, maxIndexedElements, fieldTypes[f.Type])
 			} else if incomplete && len(elements) == 0 {
 				return fmt.Sprintf("field %q is an empty array", f.Field)
 			}
@@ -220,9 +220,9 @@ func (def *indexDefinition) whyOmitted(text []byte) string {
 		}
 	}
 	if def.each >= 0 {
-		return fmt.Sprintf("the indexed fields exceed %d bytes in one entry, or %d in all", MaxIndexedBytes, MaxIndexedArrayBytes)
+		return fmt.Sprintf("the indexed fields exceed %d bytes in one entry, or %d in all", maxIndexedBytes, maxIndexedArrayBytes)
 	}
-	return fmt.Sprintf("the indexed fields exceed %d bytes", MaxIndexedBytes)
+	return fmt.Sprintf("the indexed fields exceed %d bytes", maxIndexedBytes)
 }
 
 var fieldTypes = [...]string{

@@ -26,7 +26,7 @@ func requireRestSound(t require.TestingT, st *state) {
 			require.Equal(t, keys[id], l.run.keys.all(), "lease %d", id)
 		}
 		delete(keys, id)
-		require.False(t, l.own && l.run.keys.Len() == 0 && st.settings.Level != LevelGroups, "lease %d of a single put has no key", id)
+		require.False(t, l.own && l.run.keys.Len() == 0 && st.settings.Level != levelGroups, "lease %d of a single put has no key", id)
 		if l.lock != "" {
 			locks++
 			held, ok := st.locks.get(l.lock)

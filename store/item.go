@@ -8,9 +8,9 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// ItemOverheadBytes is the per-item overhead counted by Stats.Bytes and the quota. It exceeds the
+// itemOverheadBytes is the per-item overhead counted by Stats.Bytes and the quota. It exceeds the
 // actual memory overhead, but is part of the state machine and must never change.
-const ItemOverheadBytes = 128
+const itemOverheadBytes = 128
 
 // Item is a key with its value and metadata at some revision. The fields have the same meaning as
 // in etcd.
@@ -54,7 +54,7 @@ func itemOf(key string, v *keyindex.Version) Item {
 func itemBytes(key string, v *keyindex.Version) uint64 { return itemBytesOf(len(key), v) }
 
 func itemBytesOf(keyLen int, v *keyindex.Version) uint64 {
-	return uint64(keyLen) + uint64(v.ValueLen()) + ItemOverheadBytes
+	return uint64(keyLen) + uint64(v.ValueLen()) + itemOverheadBytes
 }
 
 // keyString returns b as a string without copying. b must not change while the string is in use, so a string

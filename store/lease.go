@@ -4,10 +4,10 @@ import "trivet/internal/trivetpb"
 
 // Limits of leases. Apply enforces them, so they must never change.
 const (
-	// MaxLeases is the limit on the number of leases. From level 2, the leases of locks have a separate limit
+	// maxLeases is the limit on the number of leases. From level 2, the leases of locks have a separate limit
 	// of the same size. From level 7, the leases of keys with a TTL count toward the quota instead, and the
 	// limits vary with the voters' memory and the usage of each token name (shares.go).
-	MaxLeases = 1_000_000
+	maxLeases = 1_000_000
 	// MaxLeaseKeys is the maximum number of keys that clients can attach to a lease. All keys of a lease are
 	// deleted in one step.
 	MaxLeaseKeys = 100_000
@@ -31,7 +31,7 @@ type lease struct {
 	// dated marks a per-key lease whose deadline is a Unix time. It has no TTL.
 	dated bool
 	// urgent marks a per-key lease in classTimeouts, such as that of a job in flight or a follower entry. It is
-	// set only from LevelMeter on.
+	// set only from levelMeter on.
 	urgent bool
 	// run is owned by the writer, and shared by all copies of the lease.
 	run *leaseRun
@@ -133,7 +133,7 @@ func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 		r = sharedLocks
 	}
 	n := a.leasesSharingLimit(ofLock)
-	if a.fits(r, a.account, 1) && (n < MaxLeases || a.settings.Level >= levelFair) {
+	if a.fits(r, a.account, 1) && (n < maxLeases || a.settings.Level >= levelFair) {
 		return nil
 	}
 	return a.withTokenUsage(r, a.account, tooManyLeases(n))
@@ -146,7 +146,7 @@ func (st *state) leasesSharingLimit(ofLock bool) int {
 		return st.leases.len()
 	case ofLock:
 		return st.locks.len() // each lock has one lease
-	case st.settings.Level >= LevelData:
+	case st.settings.Level >= levelData:
 		return st.leases.len() - st.locks.len() - st.totals.ttls
 	}
 	return st.leases.len() - st.locks.len() // including those of instances
@@ -226,7 +226,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	}
 	a.orphans = a.orphans[:0] // erase may have listed the lease as an orphan, but it is dropped here
 	a.dropLease(id, l)
-	if l.delay || a.settings.Level >= LevelGroups { // a client may have attached a job's delayed/ID to another kind of lease
+	if l.delay || a.settings.Level >= levelGroups { // a client may have attached a job's delayed/ID to another kind of lease
 		for _, key := range keys {
 			a.leasedKeyDeleted(key)
 		}

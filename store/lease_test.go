@@ -214,7 +214,7 @@ func TestLeaseCountLimit(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("held", "", 1000, 0), acquire("held", "next", 1000, 1000))
 	var last uint64
-	for i := range MaxLeases - 1 {
+	for i := range maxLeases - 1 {
 		last = s.state.grant(lease{ttlMS: MinTTLMS + uint64(i%7)})
 	}
 	for _, c := range []*trivetpb.Command{grant(1000), acquire("free", "", 1000, 0), opCommand(ttlPut("k", "", 1000)), opCommand(txnOp(ttlPut("k", "", 1000)))} {
@@ -250,7 +250,7 @@ func TestLeaseCountLimit(t *testing.T) {
 	require.Equal(t, trivetpb.Code_OVERLOADED, r2.Problem.GetCode())
 	require.Contains(t, r2.Problem.Detail, "1000000 leases")
 	require.Equal(t, before.Leases, s.Stats().Leases)
-	require.EqualValues(t, MaxLeases+2, before.Leases)
+	require.EqualValues(t, maxLeases+2, before.Leases)
 }
 
 // A snapshot may have as many leases as a state at its level.
@@ -262,10 +262,10 @@ func TestSnapshotLeaseCountLimit(t *testing.T) {
 		fine  bool
 	}{
 		{1, [2]int{10, 5}, "", true},
-		{levelShares, [2]int{MaxLeases - 1, MaxLeases}, "", true},
-		{levelShares, [2]int{MaxLeases, MaxLeases - 1}, "", false},
-		{levelShares, [2]int{MaxLeases, MaxLeases - 1}, "lock", true},
-		{levelShares, [2]int{MaxLeases - 1, MaxLeases}, "lock", false},
+		{levelShares, [2]int{maxLeases - 1, maxLeases}, "", true},
+		{levelShares, [2]int{maxLeases, maxLeases - 1}, "", false},
+		{levelShares, [2]int{maxLeases, maxLeases - 1}, "lock", true},
+		{levelShares, [2]int{maxLeases - 1, maxLeases}, "lock", false},
 	} {
 		in := nonKeyReader{rest: newState(), leases: row.there}
 		in.rest.settings.Level = row.level

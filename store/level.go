@@ -41,8 +41,8 @@ const (
 	// levelContinues lets a lock request take over the place of an earlier one (continueWait).
 	levelContinues = 2
 
-	// LevelPools is the first level that supports pools.
-	LevelPools = 3
+	// levelPools is the first level that supports pools.
+	levelPools = 3
 
 	// levelYears raises the longest TTL from a day to ten years, except for sessions (longestTTL).
 	levelYears = 4
@@ -50,15 +50,15 @@ const (
 	// LevelTokens is the first level that supports API tokens.
 	LevelTokens = 5
 
-	// LevelEtcd is the first level that supports the etcd API.
-	LevelEtcd = 6
+	// levelEtcd is the first level that supports the etcd API.
+	levelEtcd = 6
 
-	// LevelLineage is the first level at which the state records its cluster and revisions can jump.
-	LevelLineage = 7
-	// LevelData is the first level that supports bounded counters, patches, queues and indexes.
-	LevelData = 7
-	// LevelCapacity is the first level at which limits follow the voters' memory and disks.
-	LevelCapacity = 7
+	// levelLineage is the first level at which the state records its cluster and revisions can jump.
+	levelLineage = 7
+	// levelData is the first level that supports bounded counters, patches, queues and indexes.
+	levelData = 7
+	// levelCapacity is the first level at which limits follow the voters' memory and disks.
+	levelCapacity = 7
 	// levelCertificates lets a token be bound to a certificate identity.
 	levelCertificates = 7
 	// levelCompactDeletes keeps the deletes of the compact revision (compactdeletes.go).
@@ -69,15 +69,15 @@ const (
 	// a token name, and gives follower entries an owner.
 	levelFair = 7
 
-	// LevelRestore is the first level at which a restore ignores the quota and MaxUploadBytes, and
+	// levelRestore is the first level at which a restore ignores the quota and maxUploadBytes, and
 	// keeps the remaining time of delays and key TTLs.
-	LevelRestore = 8
-	// LevelRebind is the first level at which a certificate binding can be renewed or replaced.
-	LevelRebind = 8
-	// LevelDated is the first level at which entries carry the Unix time.
-	LevelDated = 8
-	// LevelGroups is the first level with job groups, fair retries and the outcomes of a nack.
-	LevelGroups = 8
+	levelRestore = 8
+	// levelRebind is the first level at which a certificate binding can be renewed or replaced.
+	levelRebind = 8
+	// levelDated is the first level at which entries carry the Unix time.
+	levelDated = 8
+	// levelGroups is the first level with job groups, fair retries and the outcomes of a nack.
+	levelGroups = 8
 	// levelNamedRules adds token rules for indexes, for enqueuing and for exact names.
 	levelNamedRules = 8
 	// levelIndexOptions adds defaults, entries for array elements, smaller build steps, the rebuild of
@@ -93,11 +93,11 @@ const (
 	// levelWork defers expensive commands (work.go).
 	levelWork = 8
 
-	// LevelMeter is the first level at which all work is charged, and background work takes turns.
-	LevelMeter = 9
-	// LevelQueueControl is the first level with unique jobs, pauses, retention and receives that skip
+	// levelMeter is the first level at which all work is charged, and background work takes turns.
+	levelMeter = 9
+	// levelQueueControl is the first level with unique jobs, pauses, retention and receives that skip
 	// suspects.
-	LevelQueueControl = 9
+	levelQueueControl = 9
 	// levelStrict adds indexes that reject the documents that they would skip, without being unique.
 	levelStrict = 9
 	// levelSecuring lets a command without a token see the idempotency keys of every scope.
@@ -110,13 +110,13 @@ const (
 	// a file with leftovers (leftovers.go). Members that support only lower levels reject such a file as
 	// corrupt.
 	levelLeftovers = 9
-	// LevelOneState is the first level at which all members drop a large state before they load the next, and
+	// levelOneState is the first level at which all members drop a large state before they load the next, and
 	// spool a large staged file (loading.go). The admission of restores depends on it, but no result of a
 	// command does.
-	LevelOneState = 9
-	// LevelReserve is the first level at which automatic quotas are higher, but are reduced by the memory that
+	levelOneState = 9
+	// levelReserve is the first level at which automatic quotas are higher, but are reduced by the memory that
 	// some items need beyond their size (reserve.go).
-	LevelReserve = 9
+	levelReserve = 9
 
 	// levelOneVersion ends the delays of jobs after all deletions of their revision, so that no key has two
 	// versions in it. A RestoreCommit accepts a file whose history has such versions (leftovers.go).
@@ -129,9 +129,9 @@ const (
 	// whose content is an object with one of the index's fields.
 	levelEncodedTwice = 10
 
-	// LevelHandover is the first level at which a former owner's write does not use up its idempotency key
+	// levelHandover is the first level at which a former owner's write does not use up its idempotency key
 	// (fencedOff), and at which no fingerprint covers an ownership guard.
-	LevelHandover = 11
+	levelHandover = 11
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -140,15 +140,15 @@ func formatOf(level uint64) uint32 {
 	switch {
 	case level == 0:
 		return 2
-	case level < LevelPools:
+	case level < levelPools:
 		return 3 // 3 added the level
 	case level < LevelTokens:
 		return 4 // 4 added pools
-	case level < LevelLineage:
+	case level < levelLineage:
 		return 5 // 5 added API tokens
-	case level < LevelDated:
+	case level < levelDated:
 		return 6 // 6 added the lineage, indexes and delayed jobs
-	case level < LevelMeter:
+	case level < levelMeter:
 		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 	}
 	return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
@@ -177,7 +177,7 @@ func MaxRevisions(entry *trivetpb.Entry) uint64 {
 	return uint64(len(entry.Commands)) + 1 // one extra revision may delete the remaining keys of jobs
 }
 
-// meteredIn returns what in the command needs LevelMeter; "" if nothing does.
+// meteredIn returns what in the command needs levelMeter; "" if nothing does.
 func meteredIn(c *trivetpb.Command) string {
 	if set := c.GetQuotaSet(); set != nil && set.Indexes != nil {
 		return "prefix quotas that count index entries"
@@ -193,7 +193,7 @@ func meteredIn(c *trivetpb.Command) string {
 
 const revisionJumps = "revision jumps"
 
-// jumps reports whether the command needs LevelLineage.
+// jumps reports whether the command needs levelLineage.
 func jumps(c *trivetpb.Command) bool {
 	r := c.GetRestoreCommit()
 	return c.GetAdvance() != nil || r.GetUnixMicros() != 0 || r.GetSource() != ""
@@ -203,7 +203,7 @@ func isIndexCommand(c *trivetpb.Command) bool {
 	return c.GetIndexCreate() != nil || c.GetIndexDrop() != nil
 }
 
-// dataIn returns what in the operation needs LevelData; "" if nothing does.
+// dataIn returns what in the operation needs levelData; "" if nothing does.
 func dataIn(op *trivetpb.Op) string {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Add:
@@ -244,7 +244,7 @@ func unsupportedAtLevel(what string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster supports %s only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry", what)
 }
 
-// etcdFeatureIn names a feature in the command that needs LevelEtcd, or returns "".
+// etcdFeatureIn names a feature in the command that needs levelEtcd, or returns "".
 func etcdFeatureIn(c *trivetpb.Command) string {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Compact:

@@ -22,7 +22,7 @@ const (
 )
 
 // Lineage names the cluster that a state belongs to, and those whose state it inherited. It is
-// empty below LevelLineage. Callers must not modify it.
+// empty below levelLineage. Callers must not modify it.
 type Lineage struct {
 	Cluster string
 	// Ancestors are the most recent clusters that the state was recovered or restored from,
@@ -74,7 +74,7 @@ func (st *state) jumpTo(n uint64) {
 // have issued after starting from this state.
 func (st *state) jumpTarget(unixMicros uint64) uint64 {
 	highest := max(st.revision, st.nextToken)
-	if unixMicros <= max(highest, fallbackJump) || unixMicros > MaxBackupRevision {
+	if unixMicros <= max(highest, fallbackJump) || unixMicros > maxBackupRevision {
 		return highest + fallbackJump
 	}
 	return unixMicros
@@ -90,7 +90,7 @@ func (a *applier) advance(n uint64) {
 // is the first entry after a recovery.
 func (a *applier) adoptCluster(m *trivetpb.Marker) {
 	old := a.lineage
-	if a.settings.Level < LevelLineage || m.Cluster == "" || m.Cluster == old.Cluster || invalidClusterID(m.Cluster) {
+	if a.settings.Level < levelLineage || m.Cluster == "" || m.Cluster == old.Cluster || invalidClusterID(m.Cluster) {
 		return
 	}
 	a.lineage = (&Lineage{m.Cluster, old.Ancestors}).inherit(old.Cluster)
@@ -117,13 +117,13 @@ func (a *applier) renewOwnerships() {
 }
 
 // Detach prepares the state of the given cluster to continue in another one, whose first marker
-// then makes the revision jump. It raises the state to LevelLineage. It is deterministic and
+// then makes the revision jump. It raises the state to levelLineage. It is deterministic and
 // idempotent, and must not run concurrently with Apply.
 func (s *Store) Detach(from Lineage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := applier{state: s.state, store: s}
-	a.raiseLevel(LevelLineage)
+	a.raiseLevel(levelLineage)
 	a.rehash()
 	a.lineage = (&Lineage{Cluster: from.Cluster}).inherit(from.Ancestors...).inherit(a.lineage.Ancestors...)
 	s.updateAtomics()

@@ -16,7 +16,7 @@ const someUnixMicros = 1_800_000_000_000_000
 
 func clusterMarker(cluster string, unixMicros uint64) *trivetpb.Command {
 	return &trivetpb.Command{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{
-		Seed: textHash(cluster), Cluster: cluster, UnixMicros: unixMicros, Settings: &trivetpb.Settings{Level: LevelLineage},
+		Seed: textHash(cluster), Cluster: cluster, UnixMicros: unixMicros, Settings: &trivetpb.Settings{Level: levelLineage},
 	}}}
 }
 

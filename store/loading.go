@@ -22,7 +22,7 @@ import (
 // the staged file are in memory at once.
 type LoadOptions struct {
 	// LargeBytes is the size above which a state is dropped before the next one is loaded; 0 for no limit. From
-	// LevelOneState, a nonzero value also spools a staged file that exceeds LargeBytes or 32 MiB, if OpenSpool
+	// levelOneState, a nonzero value also spools a staged file that exceeds LargeBytes or 32 MiB, if OpenSpool
 	// is set.
 	LargeBytes uint64
 	// Dropped, if set, is called between the drop and the load. It should give the old state's Views some

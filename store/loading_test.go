@@ -245,7 +245,7 @@ func TestInvalidSnapshotKeepsOldState(t *testing.T) {
 	good := snapshotOf(t, fullStore(t)).Bytes()
 	altered := bytes.Clone(good)
 	altered[len(altered)-1]++ // only the end of the file shows it
-	for _, level := range []uint64{LevelRestore, Level} {
+	for _, level := range []uint64{levelRestore, Level} {
 		for _, file := range [][]byte{altered, good[:len(good)/2]} {
 			large, small := allLarge(storeAt(t, level)), storeAt(t, level)
 			var results []*trivetpb.Result
@@ -324,7 +324,7 @@ func requireVerifiedLoads(t testing.TB, file []byte) (loaded error) {
 	_, verified := verifyState(bytes.NewReader(file), Level)
 	_, loaded = readState(bytes.NewReader(file), Level, &LoadOptions{})
 	require.Equal(t, fmt.Sprint(loaded), fmt.Sprint(verified), "as a state")
-	for _, level := range []uint64{LevelRestore, Level} {
+	for _, level := range []uint64{levelRestore, Level} {
 		_, err := readBackup(bytes.NewReader(file), 0, level, 0)
 		require.Equal(t, fmt.Sprint(err), fmt.Sprint(verifyBackup(bytes.NewReader(file), level)), "as a backup at level %d", level)
 	}

@@ -13,9 +13,9 @@ const (
 	MaxOwnerBytes    = 1024
 	// MaxWaitMS is the longest wait of one request for a lock.
 	MaxWaitMS = 60 * 60 * 1000
-	// MaxWaiters is the limit on waiters across all locks. From level 7, token names that have few waiters may
+	// maxWaiters is the limit on waiters across all locks. From level 7, token names that have few waiters may
 	// take the total up to a quarter beyond it (package fair).
-	MaxWaiters = 100_000
+	maxWaiters = 100_000
 )
 
 // lock is a held lock. Free locks have no state.

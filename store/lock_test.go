@@ -129,14 +129,14 @@ func TestLockWaiterLimit(t *testing.T) {
 	fine(t, s, 0, acquire("lock", "", 5000, 0), acquire("other", "", 5000, 0))
 	e := &trivetpb.Entry{}
 	owner := strings.Repeat("o", MaxOwnerBytes)
-	for i := range MaxWaiters {
+	for i := range maxWaiters {
 		if i == 10*waitersPerRecord {
 			owner = ""
 		}
 		e.Commands = append(e.Commands, acquire("lock", owner, 5000, 5000))
 	}
 	apply(t, s, e)
-	require.EqualValues(t, MaxWaiters, s.Stats().Waiters)
+	require.EqualValues(t, maxWaiters, s.Stats().Waiters)
 	one := func(c *trivetpb.Command) *trivetpb.Problem {
 		return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{c}})[0].Problem
 	}

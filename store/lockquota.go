@@ -39,7 +39,7 @@ func (st *state) lockQuota() int64 {
 		return unlimited
 	}
 	if st.settings.reserves() {
-		quota = st.settings.quotaAfterReserve(sizing.UnknownReserve) // LevelReserve raises the quota of the live data, but not that of locks
+		quota = st.settings.quotaAfterReserve(sizing.UnknownReserve) // levelReserve raises the quota of the live data, but not that of locks
 	}
 	return int64(max(quota/lockShare, minLockQuota))
 }

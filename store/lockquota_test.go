@@ -59,7 +59,7 @@ func TestLocksAreLimitedToAnEighthOfTheQuota(t *testing.T) {
 func TestAFullStoreHasRoomForLocks(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, quotaEntry(levelShares, 1000))
-	fine(t, s, 1, opCommand(putOp("k", strings.Repeat("v", 1000-1-ItemOverheadBytes))))
+	fine(t, s, 1, opCommand(putOp("k", strings.Repeat("v", 1000-1-itemOverheadBytes))))
 	refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, opCommand(putOp("l", "")))
 	fine(t, s, 1, acquire("leader", "me", 60_000, 0))
 }

@@ -23,13 +23,13 @@ func (a *applier) marker(m *trivetpb.Marker) {
 		Capacity:         a.settings.Capacity,
 	}
 	a.raiseLevel(s.Level)
-	if s.Capacity != nil && a.settings.Level >= LevelCapacity {
+	if s.Capacity != nil && a.settings.Level >= levelCapacity {
 		a.settings.Capacity = capacityOf(s.Capacity)
 	}
 	a.adoptCluster(m)
 	// 0 selects the default. History cannot be disabled; the minimum is one revision or one millisecond.
 	if a.settings.HistoryMS == 0 {
-		a.settings.HistoryMS = DefaultHistoryMS
+		a.settings.HistoryMS = defaultHistoryMS
 	}
 	if a.settings.HistoryRevisions == 0 {
 		a.settings.HistoryRevisions = DefaultHistoryRevisions
@@ -45,7 +45,7 @@ func (a *applier) raiseLevel(level uint64) {
 	if before < levelLeftovers && a.settings.Level >= levelLeftovers {
 		a.dropEmptyTTLs()
 	}
-	if before < LevelQueueControl && a.settings.Level >= LevelQueueControl {
+	if before < levelQueueControl && a.settings.Level >= levelQueueControl {
 		a.upgradeQueues()
 	}
 	a.chargeIndexes()

@@ -39,7 +39,7 @@ func TestStoreMatchesTheModelUnderRandomOperations(t *testing.T) {
 			}
 		}()
 		if rapid.Bool().Draw(t, "newest level") {
-			settings := settingsEntry(&trivetpb.Settings{HistoryMs: DefaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions, Level: Level})
+			settings := settingsEntry(&trivetpb.Settings{HistoryMs: defaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions, Level: Level})
 			mc.applyEntry(t, settings)
 		}
 		t.Repeat(map[string]func(*rapid.T){
@@ -183,7 +183,7 @@ func (mc *machine) read(t *rapid.T) {
 	for _, s := range mc.stores {
 		v, err := s.View(revision)
 		require.NoError(t, err)
-		requireResult(t, want, v.Do(op), op)
+		requireResult(t, want, v.DoInSteps(op, nil), op)
 		v.Close()
 	}
 }

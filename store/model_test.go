@@ -50,7 +50,7 @@ func (m *model) commit(state map[string]Item) {
 
 func bytesOf(state map[string]Item) (n uint64) {
 	for k, i := range state {
-		n += uint64(len(k)+len(i.Value)) + ItemOverheadBytes
+		n += uint64(len(k)+len(i.Value)) + itemOverheadBytes
 	}
 	return n
 }
@@ -84,7 +84,7 @@ func (m *model) execute(c *trivetpb.Command) *trivetpb.Result {
 	case c.GetMarker() != nil:
 		m.marker(c.GetMarker())
 		return &trivetpb.Result{}
-	case m.settings.Level < LevelEtcd && (c.GetCompact() != nil || c.GetLeaseGrant().GetId() != 0 || modelNeedsEtcd(c.GetOp())):
+	case m.settings.Level < levelEtcd && (c.GetCompact() != nil || c.GetLeaseGrant().GetId() != 0 || modelNeedsEtcd(c.GetOp())):
 		if t := c.GetOp().GetTxn(); t != nil { // the branches are looked at one after the other
 			first := &trivetpb.TxnOp{If: t.If, Then: t.Then}
 			if !modelNeedsEtcd(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: first}}) && anyClash(first) {
@@ -367,7 +367,7 @@ func (w *modelWork) rangeOp(op *trivetpb.RangeOp) *trivetpb.Result {
 	return result
 }
 
-// modelNeedsEtcd reports whether the operation has anything that came with LevelEtcd.
+// modelNeedsEtcd reports whether the operation has anything that came with levelEtcd.
 func modelNeedsEtcd(op *trivetpb.Op) bool {
 	put, r := op.GetPut(), op.GetRange()
 	needs := put.GetKeepValue() || put.GetKeepLease() || r.GetRevision() != 0 || r.GetSort() != 0 || r.GetDescending() || r.GetAll() ||

@@ -12,10 +12,10 @@ import (
 
 // Limits of documents. Apply enforces them, so they must never change.
 const (
-	// MaxIncrements is the maximum number of increments in a patch.
-	MaxIncrements = 16
-	// MaxFieldBytes is the maximum length of a JSON Pointer.
-	MaxFieldBytes = 1024
+	// maxIncrements is the maximum number of increments in a patch.
+	maxIncrements = 16
+	// maxFieldBytes is the maximum length of a JSON Pointer.
+	maxFieldBytes = 1024
 	// parsedAsKey is the number of parsed bytes that a command's budget counts as one visited key.
 	parsedAsKey = 16
 )
@@ -144,8 +144,8 @@ func checkPatch(op *trivetpb.PatchOp, l bounds) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "a patch needs a merge patch or increments")
 	case len(op.Merge) > l.MaxValueBytes:
 		return tooLarge(l.MaxValueBytes, "the merge patch has %d bytes; the maximum is %d", len(op.Merge))
-	case len(op.Add) > MaxIncrements:
-		return tooLarge(MaxIncrements, "the patch has %d increments; the maximum is %d", len(op.Add))
+	case len(op.Add) > maxIncrements:
+		return tooLarge(maxIncrements, "the patch has %d increments; the maximum is %d", len(op.Add))
 	case uint64(op.MaxValueBytes) > uint64(l.MaxValueBytes):
 		return problemf(trivetpb.Code_BAD_REQUEST, "max_value_bytes exceeds the limit of %d", l.MaxValueBytes)
 	case len(op.Merge) > 0 && !jsondoc.Valid(op.Merge):
@@ -173,8 +173,8 @@ func checkMember(field string) *trivetpb.Problem {
 }
 
 func checkField(field string) *trivetpb.Problem {
-	if len(field) > MaxFieldBytes {
-		return tooLarge(MaxFieldBytes, "the field has %d bytes; the maximum is %d", len(field))
+	if len(field) > maxFieldBytes {
+		return tooLarge(maxFieldBytes, "the field has %d bytes; the maximum is %d", len(field))
 	}
 	if _, ok := jsondoc.ParsePointer(field); !ok {
 		return problemf(trivetpb.Code_BAD_REQUEST, `field %q is not a JSON Pointer such as "/price" or "/address/city"`, field)

@@ -20,24 +20,24 @@ import (
 
 // Limits of pools. Apply enforces them, so they must never change.
 const (
-	MaxPools           = 1000
+	maxPools           = 1000
 	MaxPartitions      = 4096
-	DefaultPartitions  = 256 // for a pool created without a partition count
-	MaxPoolInstances   = 10_000
+	defaultPartitions  = 256 // for a pool created without a partition count
+	maxPoolInstances   = 10_000
 	MaxWeight          = 256
 	MaxSettleMS        = 60 * 1000
 	MinHandoverMS      = 1000
 	MaxHandoverMS      = 10 * 60 * 1000
 	MaxPoolNameBytes   = 64
 	MaxInstanceBytes   = 128
-	MaxAddressBytes    = 255
-	MaxReleaseAtOnce   = MaxPartitions
+	maxAddressBytes    = 255
+	maxReleaseAtOnce   = MaxPartitions
 	maxTotalPartitions = 1 << 18 // across all pools
 	maxTotalInstances  = 100_000
 )
 
 // defaultPool holds the default settings of a new pool. It is part of the state machine and must never change.
-var defaultPool = PoolSettings{Partitions: DefaultPartitions, TTLMS: 10_000, Moves: 16, SettleMS: 1000, HandoverMS: 10_000}
+var defaultPool = PoolSettings{Partitions: defaultPartitions, TTLMS: 10_000, Moves: 16, SettleMS: 1000, HandoverMS: 10_000}
 
 // pool is a pool in the state. Views share it, so the writer copies it before a change (ownPool).
 type pool struct {
@@ -278,7 +278,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	}
 	s := poolSettings(c, defaultPool)
 	switch {
-	case a.pools.len() >= MaxPools:
+	case a.pools.len() >= maxPools:
 		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d pools", a.pools.len())
 	case a.partitions+s.Partitions > maxTotalPartitions:
 		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxTotalPartitions)

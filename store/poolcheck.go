@@ -43,7 +43,7 @@ func checkInstanceID(id []byte) *trivetpb.Problem {
 // checkAddress accepts HOST:PORT in the syntax of net.Dial, with a nonzero numeric port.
 func checkAddress(address []byte) *trivetpb.Problem {
 	colon := strings.LastIndexByte(keyString(address), ':')
-	if colon > 0 && len(address) <= MaxAddressBytes && onlyAlnumOr(address, addressPunctuation) {
+	if colon > 0 && len(address) <= maxAddressBytes && onlyAlnumOr(address, addressPunctuation) {
 		host, port := keyString(address[:colon]), keyString(address[colon+1:])
 		n, err := strconv.ParseUint(port, 10, 16)
 		bracketed := strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") && len(host) > 2
@@ -52,7 +52,7 @@ func checkAddress(address []byte) *trivetpb.Problem {
 			return nil
 		}
 	}
-	return problemf(trivetpb.Code_BAD_REQUEST, "the instance's address must be HOST:PORT, as in 10.0.0.1:8080 or [fd00::1]:8080, of up to %d bytes", MaxAddressBytes)
+	return problemf(trivetpb.Code_BAD_REQUEST, "the instance's address must be HOST:PORT, as in 10.0.0.1:8080 or [fd00::1]:8080, of up to %d bytes", maxAddressBytes)
 }
 
 func checkPoolPut(c *trivetpb.PoolPut, longestTTL uint64) *trivetpb.Problem {
@@ -103,8 +103,8 @@ func checkPoolRelease(c *trivetpb.PoolRelease) *trivetpb.Problem {
 	if p := checkPoolName(c.Pool); p != nil {
 		return p
 	}
-	if n := len(c.Partitions); n == 0 || n > MaxReleaseAtOnce || n != len(c.Tokens) {
-		return problemf(trivetpb.Code_BAD_REQUEST, "cannot release %d partitions with %d tokens: send 1 to %d partitions with one token each", n, len(c.Tokens), MaxReleaseAtOnce)
+	if n := len(c.Partitions); n == 0 || n > maxReleaseAtOnce || n != len(c.Tokens) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "cannot release %d partitions with %d tokens: send 1 to %d partitions with one token each", n, len(c.Tokens), maxReleaseAtOnce)
 	}
 	return nil
 }

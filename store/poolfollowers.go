@@ -77,9 +77,9 @@ func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 
 // endFollowersOf deletes a token name's follower entries if the name has no token left. Its followers can no
 // longer report progress, so every drain would otherwise wait for the entries to expire. It does nothing below
-// LevelMeter.
+// levelMeter.
 func (a *applier) endFollowersOf(name string) {
-	if a.settings.Level < LevelMeter || name == "" {
+	if a.settings.Level < levelMeter || name == "" {
 		return
 	}
 	var entries []*keyindex.Chain
@@ -117,7 +117,7 @@ func (a *applier) roomForFollower(put *trivetpb.PutOp) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	size := uint64(len(put.Key)+len(put.Value)) + ItemOverheadBytes
+	size := uint64(len(put.Key)+len(put.Value)) + itemOverheadBytes
 	r := a.reading()
 	r.scan(PrefixRange([]byte(poolPrefix+pool.name+"/followers/")), false, func(c *keyindex.Chain, v *keyindex.Version) bool {
 		if l, _ := a.leases.get(v.Lease()); l.owner == a.caller.Name && c.Key() != keyString(put.Key) {

@@ -10,8 +10,8 @@ import (
 
 const undrainFeature = "undrain and holds"
 
-// MaxPoolHolds is the maximum number of holds in a pool. Apply enforces it, so it must never change.
-const MaxPoolHolds = 1000
+// maxPoolHolds is the maximum number of holds in a pool. Apply enforces it, so it must never change.
+const maxPoolHolds = 1000
 
 func holdKey(pool, id string) string { return poolPrefix + pool + "/holds/" + id }
 
@@ -33,8 +33,8 @@ func (a *applier) holdKeys(pool string) (keys []string) {
 }
 
 func (a *applier) addHold(pool, id string) *trivetpb.Problem {
-	if !a.held(pool, id) && len(a.holdKeys(pool)) >= MaxPoolHolds {
-		return problemf(trivetpb.Code_POOL_CONFLICT, "pool %q already has the maximum of %d holds: undrain the IDs that are no longer used", pool, MaxPoolHolds)
+	if !a.held(pool, id) && len(a.holdKeys(pool)) >= maxPoolHolds {
+		return problemf(trivetpb.Code_POOL_CONFLICT, "pool %q already has the maximum of %d holds: undrain the IDs that are no longer used", pool, maxPoolHolds)
 	}
 	a.publishKey(holdKey(pool, id), []byte("{}"), 0)
 	return nil

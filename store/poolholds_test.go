@@ -58,7 +58,7 @@ func TestHeldPoolInstanceRejoinsDrained(t *testing.T) {
 	fine(t, s, 0, leavePool("b", "one", 0), undrainInstance("b", "one"), join("b", "one", "h:1"))
 	require.Equal(t, "one=4", shares(s, "b"))
 
-	for i := range MaxPoolHolds {
+	for i := range maxPoolHolds {
 		id := fmt.Sprint("i", i)
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{join("b", id, "h:2"), holdInstance("b", id)}})
 	}

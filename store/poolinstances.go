@@ -14,8 +14,8 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if c.Token != 0 {
 		return a.renewInstance(p, c, result)
 	}
-	if poolFull := btreeOf(p.instances).Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
-		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, btreeOf(p.instances).Len(), a.instances, MaxPoolInstances, maxTotalInstances)
+	if poolFull := btreeOf(p.instances).Len() >= maxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
+		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, btreeOf(p.instances).Len(), a.instances, maxPoolInstances, maxTotalInstances)
 		if poolFull {
 			return problem
 		}

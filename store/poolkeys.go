@@ -26,7 +26,7 @@ import (
 const poolPrefix = "pools/"
 
 // partitionBytes approximates the quota charge of a partition's key.
-const partitionBytes = ItemOverheadBytes + 160
+const partitionBytes = itemOverheadBytes + 160
 
 func settingsKey(pool string) string { return poolPrefix + pool + "/settings" }
 

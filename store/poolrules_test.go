@@ -244,7 +244,7 @@ func TestPartitionMovesAreMinimal(t *testing.T) {
 func BenchmarkAThousandJoin(b *testing.B) {
 	for b.Loop() {
 		s := New()
-		apply(b, s, levelEntry(LevelPools))
+		apply(b, s, levelEntry(levelPools))
 		apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{putPool("b", 256)}})
 		for i := range 1000 {
 			apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{join("b", fmt.Sprint(i), fmt.Sprint("h:", i+1))}})

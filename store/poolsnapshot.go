@@ -39,7 +39,7 @@ func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 	switch {
 	case m == nil || s == nil || validate.HasUnknown(m) || validate.HasUnknown(s):
 		return "a pool has a field that is not known"
-	case in.rest.settings.Level < LevelPools:
+	case in.rest.settings.Level < levelPools:
 		return "a pool, of which the state's level knows nothing"
 	case checkPoolPut(s, longestTTL(in.rest.settings.Level)) != nil || s.Partitions == 0 || s.TtlMs == 0 || s.Moves == 0 || s.SettleMs == nil || s.HandoverMs == 0:
 		return "a pool's settings"
@@ -47,7 +47,7 @@ func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 		return "a pool's name is not after the one before"
 	case len(m.Owners) != int(s.Partitions) || len(m.Tokens) != len(m.Owners) || len(m.Deadlines) != len(m.Owners):
 		return "a pool's partitions"
-	case in.rest.pools.len() >= MaxPools || in.rest.partitions+len(m.Owners) > maxTotalPartitions:
+	case in.rest.pools.len() >= maxPools || in.rest.partitions+len(m.Owners) > maxTotalPartitions:
 		return "there are too many pools"
 	case !in.token(m.Id) || !in.validDeadline(m.BalanceMs, MaxSettleMS):
 		return "a pool's id or deadline"
@@ -101,7 +101,7 @@ func (in *nonKeyReader) addInstance(m *trivetpb.SnapshotInstance) string {
 		return "an instance is there twice, or its token is not after the one before"
 	case m.HandoverMs < MinHandoverMS || m.HandoverMs > MaxHandoverMS:
 		return "an instance's handover"
-	case btreeOf(p.instances).Len() >= MaxPoolInstances || in.rest.exceeds(sharedInstances, 0):
+	case btreeOf(p.instances).Len() >= maxPoolInstances || in.rest.exceeds(sharedInstances, 0):
 		return "there are too many instances"
 	case !ok || l.pool != p.name || l.instance != 0:
 		return "an instance's lease is not the instance's"

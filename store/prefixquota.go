@@ -15,7 +15,7 @@ const (
 	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
 	MaxPrefixQuotas = 64
 	// firstCountWork is the work that the command that sets a quota may spend on counting existing keys, from
-	// LevelMeter.
+	// levelMeter.
 	firstCountWork = 1 << 14
 )
 
@@ -24,7 +24,7 @@ const prefixQuotasFeature = "prefix quotas"
 // PrefixQuota limits the size of the keys with a prefix.
 type PrefixQuota struct {
 	Prefix string
-	// UsedBytes counts keys, values and ItemOverheadBytes for each. It can exceed LimitBytes.
+	// UsedBytes counts keys, values and itemOverheadBytes for each. It can exceed LimitBytes.
 	LimitBytes, UsedBytes uint64
 	// Indexes says that UsedBytes also counts the keys' index entries.
 	Indexes bool
@@ -130,7 +130,7 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 func (a *applier) startQuota(q *PrefixQuota, c *trivetpb.QuotaSet) {
 	prefix := string(c.Prefix)
 	*q = PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, Indexes: c.GetIndexes(), uncounted: prefix}
-	if a.settings.Level < LevelMeter {
+	if a.settings.Level < levelMeter {
 		a.countFixed(q)
 	} else {
 		a.countUntil(q, a.budget.work+firstCountWork)
@@ -266,7 +266,7 @@ func (v *View) writeQuotas(out *recordWriter) {
 func (in *nonKeyReader) addQuota(m *trivetpb.SnapshotQuota) string {
 	in.backlog.worker.Wait() // a corrupt file may have a quota among the keys
 	st := in.rest
-	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < LevelMeter {
+	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < levelMeter {
 		return "a quota has an unknown field"
 	}
 	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, m.Indexes, string(m.Uncounted)}

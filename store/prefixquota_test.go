@@ -24,7 +24,7 @@ func TestFullPrefixQuotaRejectsOnlyGrowth(t *testing.T) {
 	s := New()
 	apply(t, s, quotaEntry(Level, 0))
 	try := func(op *trivetpb.Op) *trivetpb.Problem { return apply(t, s, entryOf(0, op))[0].Problem }
-	const item = uint64(len("a/1") + len("xx") + ItemOverheadBytes)
+	const item = uint64(len("a/1") + len("xx") + itemOverheadBytes)
 	require.Nil(t, applyQuota(t, s, "a/", 2*item))
 	require.Nil(t, applyQuota(t, s, "a/3", 100*item))
 	require.Nil(t, try(txnOp(putOp("a/1", "xx"), putOp("a/2", "xx"))))
@@ -67,7 +67,7 @@ func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
 	requireExact := func(s *Store) {
 		want, v := PrefixQuota{Prefix: "a/", LimitBytes: 1 << 30}, view(t, s, 0)
 		for key, value := range contents(v) {
-			want.UsedBytes += bit(strings.HasPrefix(key, "a/")) * uint64(len(key)+len(value)+ItemOverheadBytes)
+			want.UsedBytes += bit(strings.HasPrefix(key, "a/")) * uint64(len(key)+len(value)+itemOverheadBytes)
 		}
 		require.Equal(t, []PrefixQuota{want}, v.PrefixQuotas())
 	}

@@ -30,7 +30,7 @@ func receiveJobs(t testing.TB, s *Store, limit, maxAttempts uint32) *trivetpb.Re
 
 func TestQueueStateReflectsJobKeysThatClientsWriteDirectly(t *testing.T) {
 	s := dataStore(t)
-	fine(t, s, 0, opCommand(putOp("queues/q/jobs/old", "")), opCommand(putOp("queues/q/jobs/"+strings.Repeat("x", MaxJobIDBytes+1), "")), opCommand(putOp("queues/q", "")))
+	fine(t, s, 0, opCommand(putOp("queues/q/jobs/old", "")), opCommand(putOp("queues/q/jobs/"+strings.Repeat("x", maxJobIDBytes+1), "")), opCommand(putOp("queues/q", "")))
 	require.Empty(t, receiveJobs(t, s, 1, 0).Jobs, "there is no payload")
 	fine(t, s, 0, opCommand(putOp("queues/q/data/old", "v")), opCommand(putOp("queues/q/taken/old", "mark")), opCommand(addOp("queues/q/tries/old", 4)))
 	require.Empty(t, receiveJobs(t, s, 1, 0).Jobs)
@@ -84,7 +84,7 @@ func TestReceiveLimitsItsPayloadBytesAndDeadLetteredJobs(t *testing.T) {
 	require.Equal(t, []int{MaxDeadPerReceive, 0, 1, 2}, []int{int(first.Dead), len(first.Jobs), int(second.Dead), len(second.Jobs)})
 }
 
-func TestEnqueuedJobWakesOneAwaitJobCallerAtATime(t *testing.T) {
+func TestEnqueuedJobWakesOneAwaitReceiveCallerAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := dataStore(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -92,14 +92,14 @@ func TestEnqueuedJobWakesOneAwaitJobCallerAtATime(t *testing.T) {
 		releases := make(chan func(uint64), MaxQueueWaiters)
 		for i := range MaxQueueWaiters {
 			go func() {
-				if release, err := s.AwaitJob(ctx, "q", i == 3); err == nil {
+				if release, err := s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte("q"), Ordered: i == 3}); err == nil {
 					woken = append(woken, i)
 					releases <- release
 				}
 			}()
 			synctest.Wait()
 		}
-		_, err := s.AwaitJob(ctx, "other", false)
+		_, err := s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte("other")})
 		require.ErrorContains(t, err, "overloaded")
 		requireWoken := func(want ...int) {
 			t.Helper()
@@ -151,7 +151,7 @@ func TestQuotaFitsTheSameNumberOfJobsAfterAnUpgrade(t *testing.T) {
 		require.Equal(t, level, s.Level())
 		return fillWith(t, s, func(int) *trivetpb.Op { return enqueueOp("q", "1", 0) }), s.Stats().Bytes
 	}
-	require.Equal(t, fmt.Sprint(backlog(LevelData)), fmt.Sprint(backlog(Level)))
+	require.Equal(t, fmt.Sprint(backlog(levelData)), fmt.Sprint(backlog(Level)))
 }
 
 func TestNackedJobsDoNotReduceTheQuotaAvailableToOtherWrites(t *testing.T) {
@@ -174,9 +174,9 @@ func TestNackedJobsDoNotReduceTheQuotaAvailableToOtherWrites(t *testing.T) {
 		s.state.totals.ttls += otherTTLs
 		return fillWith(t, s, put)
 	}
-	for _, otherTTLs := range []int{0, MaxLeases} {
-		require.Equal(t, room(LevelData, otherTTLs, false), room(Level, otherTTLs, true))
-		require.Zero(t, room(LevelData, otherTTLs, true), "old entries replay as before")
+	for _, otherTTLs := range []int{0, maxLeases} {
+		require.Equal(t, room(levelData, otherTTLs, false), room(Level, otherTTLs, true))
+		require.Zero(t, room(levelData, otherTTLs, true), "old entries replay as before")
 	}
 }
 

@@ -60,6 +60,6 @@ func (a *applier) recordReadyTime(revision uint64) {
 
 func validReadyTimes(h *trivetpb.SnapshotHeader) bool {
 	n := len(h.ReadyRevisions)
-	return n == len(h.ReadyUnixMs) && (n == 0 || h.Settings.Level >= LevelGroups && h.ReadyRevisions[n-1] <= h.Revision+1) &&
+	return n == len(h.ReadyUnixMs) && (n == 0 || h.Settings.Level >= levelGroups && h.ReadyRevisions[n-1] <= h.Revision+1) &&
 		slices.IsSorted(h.ReadyRevisions) && slices.IsSorted(h.ReadyUnixMs)
 }

@@ -15,8 +15,8 @@ import (
 // do not see them. Dead jobs, and jobs that were enqueued with a delay that has not ended, are not members of
 // their group.
 
-// MaxGroupBytes is the longest name of a group, and the longest unique key.
-const MaxGroupBytes = 256
+// maxGroupBytes is the longest name of a group, and the longest unique key.
+const maxGroupBytes = 256
 
 // jobGroups holds the members of a queue's groups. The zero value is empty.
 type jobGroups struct {
@@ -96,14 +96,14 @@ func (g *jobGroups) successor(group string) (id string) {
 }
 
 // placeOf returns the sort key of a grouped job among the blocked jobs of its group, and whether that key
-// differs from the job's ID. Below LevelQueueControl it never does.
+// differs from the job's ID. Below levelQueueControl it never does.
 //
 // Jobs are sorted by the revision of group/ID, which is written at the enqueue, and again when a scheduled job
 // is due. A generated ID begins with the revision of the enqueue, so it serves as the sort key until group/ID
 // is rewritten. Jobs that were copied key by key have arbitrary revisions, so they come first, in the order of
 // their IDs.
 func (st *state) placeOf(j job) (place string, moved bool) {
-	if st.settings.Level < LevelQueueControl {
+	if st.settings.Level < levelQueueControl {
 		return j.id, false
 	}
 	group, data := st.jobChain(j, partGroup).Newest(), st.jobChain(j, partData).Newest()
@@ -121,19 +121,19 @@ func (st *state) placeOf(j job) (place string, moved bool) {
 func (st *state) groupOf(j job) []byte { return nameIn(st.jobChain(j, partGroup).Newest()) }
 
 // nameIn returns the name in a version of group/ID or unique/ID, or nil if the key does not exist or the name
-// exceeds MaxGroupBytes.
+// exceeds maxGroupBytes.
 func nameIn(v *keyindex.Version) []byte {
-	if v.Live() && v.ValueLen() <= MaxGroupBytes {
+	if v.Live() && v.ValueLen() <= maxGroupBytes {
 		return v.Bytes()
 	}
 	return nil
 }
 
 // joinGroup schedules the job's group for settleJobs, which makes the group's next job ready unless the group
-// is held. It returns false if the job has no group, and below LevelGroups.
+// is held. It returns false if the job has no group, and below levelGroups.
 func (a *applier) joinGroup(j job) bool {
 	group := a.groupOf(j)
-	if len(group) == 0 || a.settings.Level < LevelGroups {
+	if len(group) == 0 || a.settings.Level < levelGroups {
 		return false
 	}
 	a.unsettled.groups = append(a.unsettled.groups, groupName{j.queue, string(group)})
@@ -150,14 +150,14 @@ func (a *applier) makeReady(j job) *trivetpb.Problem {
 
 // requeueInGroup puts a scheduled job that has become due behind the present members of its group.
 func (a *applier) requeueInGroup(j job) {
-	if v := a.jobChain(j, partGroup).Newest(); v.Live() && a.settings.Level >= LevelQueueControl {
+	if v := a.jobChain(j, partGroup).Newest(); v.Live() && a.settings.Level >= levelQueueControl {
 		_ = a.setPart(j, partGroup, v.Bytes(), v.Lease()) // fails only if the command has already written the key, which has the same effect
 	}
 }
 
 // holdsAfterDeletion reports whether a job was deleted in flight and still holds its group.
 func (st *state) holdsAfterDeletion(j job) bool {
-	return st.settings.Level >= LevelQueueControl && queuekey.DeletedInFlight(keyString(st.partValue(j, partTaken)))
+	return st.settings.Level >= levelQueueControl && queuekey.DeletedInFlight(keyString(st.partValue(j, partTaken)))
 }
 
 // holdsFor reports whether a deleted job holds its group for the worker with this receipt.
@@ -190,11 +190,11 @@ func (a *applier) holdGroup(j job) bool {
 		return false
 	}
 	l, _ := a.leases.get(taken.Lease())
-	hold := a.grantPerKeyLease(lease{ttlMS: cmp.Or(l.ttlMS, DefaultVisibilityMS), urgent: true})
+	hold := a.grantPerKeyLease(lease{ttlMS: cmp.Or(l.ttlMS, defaultVisibilityMS), urgent: true})
 	return a.setPart(j, partTaken, append([]byte(queuekey.DeletedReceipt), taken.Bytes()...), hold) == nil
 }
 
-// groupsIn returns what in the operation needs LevelGroups; "" if nothing does.
+// groupsIn returns what in the operation needs levelGroups; "" if nothing does.
 func groupsIn(op *trivetpb.Op) string {
 	switch {
 	case len(op.GetEnqueue().GetGroup()) > 0:

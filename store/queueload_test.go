@@ -35,7 +35,7 @@ func TestJobGroupKeepsItsOrderWhenItsKeysAreLoadedOutOfOrder(t *testing.T) {
 		}
 		do(t, s, slices.Concat(data, shuffled(groups), ready, []*trivetpb.Op{groupOp("a", "new", 0)})...)
 		requireDerivedSound(t, s.state)
-		for s = restored(t, s); s.HasJob("q", false); {
+		for s = restored(t, s); s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte("q")}); {
 			received := receiveJobs(t, s, jobs, 0).Jobs
 			require.Len(t, received, 1, "seed %d", seed)
 			got = append(got, string(received[0].Value))
@@ -56,13 +56,13 @@ func TestDeadLetterLoadedWithoutATTLExpiresAfterTheQueuesRetention(t *testing.T)
 // The level rises in one entry at all members, so that entry must leave ordinary jobs alone.
 func TestRaisingTheLevelDoesNotRebuildQueues(t *testing.T) {
 	const jobs = 20
-	s := storeAt(t, LevelGroups)
+	s := storeAt(t, levelGroups)
 	for i := range jobs {
 		do(t, s, groupOp("a", "", 0), putOp(fmt.Sprint("queues/q/data/", i), ""), putOp(fmt.Sprint("queues/q/dead/", i), ""))
 	}
 	q, _ := btreeOf(&s.state.queues).Get("q")
 	before := q.dump()
-	apply(t, s, levelEntry(LevelQueueControl))
+	apply(t, s, levelEntry(levelQueueControl))
 	require.Equal(t, before, q.dump())
 	requireDerivedSound(t, s.state)
 }

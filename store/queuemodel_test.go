@@ -13,7 +13,7 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// queueModel extends dataModel's queue to LevelGroups and LevelQueueControl. It scans a list of jobs in commit order.
+// queueModel extends dataModel's queue to levelGroups and levelQueueControl. It scans a list of jobs in commit order.
 type queueModel struct {
 	*rand.Rand
 	t     *testing.T
@@ -22,7 +22,7 @@ type queueModel struct {
 	jobs  []*groupedJob
 	// turns numbers the moments at which jobs become ready.
 	turns int
-	// control is set from LevelQueueControl.
+	// control is set from levelQueueControl.
 	control, paused bool
 	retentionMS     uint64
 }
@@ -366,12 +366,12 @@ func (m *queueModel) requireEqual() {
 func TestJobGroupsAndAttemptsMatchTheQueueModel(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(6) {
-		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}
+		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, levelGroups)}
 		setQuota(t, m.s, 0) // for its short history
 		for step := range 1000 {
-			// The first two seeds stay at LevelGroups.
+			// The first two seeds stay at levelGroups.
 			if seed >= 2 && step == 100 {
-				apply(t, m.s, levelEntry(LevelQueueControl))
+				apply(t, m.s, levelEntry(levelQueueControl))
 				m.control = true
 			}
 			if seed >= 4 && step == 100 {

@@ -22,8 +22,8 @@ const (
 	MaxReceiveBytes = 4 << 20
 	// MaxDeadPerReceive is the maximum number of jobs that one receive marks dead.
 	MaxDeadPerReceive = 256
-	// DefaultVisibilityMS is the visibility timeout of a receive that names none.
-	DefaultVisibilityMS = 30_000
+	// defaultVisibilityMS is the visibility timeout of a receive that names none.
+	defaultVisibilityMS = 30_000
 	// MaxJobErrorBytes is the length to which the error of a nack is cut.
 	MaxJobErrorBytes = 1024
 )
@@ -99,7 +99,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	if !ok || q.available(op) == 0 {
 		return nil
 	}
-	size, fair := 0, a.settings.Level >= LevelGroups
+	size, fair := 0, a.settings.Level >= levelGroups
 	for len(received.Jobs) < int(max(op.Limit, 1)) && received.Dead < MaxDeadPerReceive {
 		if j.id = q.ready.next(fair && !op.Ordered, skippedBy(op)); j.id == "" {
 			break
@@ -124,11 +124,11 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		last := fair && tries+1 == uint64(op.MaxAttempts)
 		alone := fair && tries > 1 || last && tries > 0 // a possible poison job is delivered alone, so that it cannot make a whole batch fail
 		suspect := alone && a.timedOut(j)
-		alone = suspect || alone && a.settings.Level < LevelQueueControl
+		alone = suspect || alone && a.settings.Level < levelQueueControl
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
-		lease := a.grantPerKeyLease(lease{ttlMS: cmp.Or(op.VisibilityMs, DefaultVisibilityMS), urgent: true})
+		lease := a.grantPerKeyLease(lease{ttlMS: cmp.Or(op.VisibilityMs, defaultVisibilityMS), urgent: true})
 		receipt := fmt.Appendf(nil, receiptFormat, lease) // lease IDs are not reissued, so the receipt is unique
 		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
 			receipt = append(receipt, lastAttempt...)
@@ -192,17 +192,17 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 		if !a.inUse(j) || a.holdsAfterDeletion(j) && !a.hasPart(j, partData) {
 			return problemf(trivetpb.Code_NOT_FOUND, "the queue has no job with this ID")
 		}
-		if a.settings.Level >= LevelQueueControl && a.holdGroup(j) {
+		if a.settings.Level >= levelQueueControl && a.holdGroup(j) {
 			return a.deleteParts(j, partData, partJob, partTries, partDelayed, partDead)
 		}
 	}
 	return a.deleteJob(j)
 }
 
-// deleteJob deletes all keys of a job. Below LevelQueueControl, it leaves some to settleJobs.
+// deleteJob deletes all keys of a job. Below levelQueueControl, it leaves some to settleJobs.
 func (a *applier) deleteJob(j job) *trivetpb.Problem {
 	defer a.forgetDeletions(len(a.unsettled.deletions))
-	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= LevelQueueControl {
+	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= levelQueueControl {
 		for part := partGroup; part < partSettings; part++ {
 			if q.keys[part] > 0 && a.deleteParts(j, part) != nil && a.settings.Level >= levelJobEnds {
 				c := a.jobChain(j, part)
@@ -239,7 +239,7 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 		p = cmp.Or(p, a.recordError(j, op.Error))
 	}
 	// Waiting for a retry that will not happen would block the group or an ordered queue.
-	spent := a.settings.Level >= LevelGroups && !op.Refund && string(op.Receipt) == last
+	spent := a.settings.Level >= levelGroups && !op.Refund && string(op.Receipt) == last
 	switch {
 	case p != nil:
 		return p
@@ -252,9 +252,9 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 }
 
 // recordError stores text as a job's error, cut to MaxJobErrorBytes. It deletes the error instead if text is
-// empty, the job has no payload, or there is no room. Below LevelGroups, it does nothing.
+// empty, the job has no payload, or there is no room. Below levelGroups, it does nothing.
 func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
-	if a.settings.Level < LevelGroups {
+	if a.settings.Level < levelGroups {
 		return nil
 	}
 	text = bytes.ToValidUTF8(text[:min(len(text), MaxJobErrorBytes)], nil) // also copies the text
@@ -277,7 +277,7 @@ func (a *applier) roomForError(j job) bool {
 // blocks it.
 func (a *applier) retry(j job) *trivetpb.Problem {
 	var member groupMember
-	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= LevelGroups {
+	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= levelGroups {
 		member, _ = btreeOf(&q.groups.byID).Get(j.id)
 	}
 	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked {
@@ -356,11 +356,11 @@ func checkEnqueue(op *trivetpb.EnqueueOp, l bounds) *trivetpb.Problem {
 	if len(op.Value) > l.MaxValueBytes {
 		return tooLarge(l.MaxValueBytes, "the job has %d bytes; the maximum is %d", len(op.Value))
 	}
-	if len(op.Group) > MaxGroupBytes || !utf8.Valid(op.Group) {
-		return problemf(trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text of at most %d bytes", MaxGroupBytes)
+	if len(op.Group) > maxGroupBytes || !utf8.Valid(op.Group) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text of at most %d bytes", maxGroupBytes)
 	}
-	if len(op.Unique) > MaxGroupBytes || !utf8.Valid(op.Unique) {
-		return problemf(trivetpb.Code_BAD_REQUEST, "a unique key must be UTF-8 text of at most %d bytes", MaxGroupBytes)
+	if len(op.Unique) > maxGroupBytes || !utf8.Valid(op.Unique) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a unique key must be UTF-8 text of at most %d bytes", maxGroupBytes)
 	}
 	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
 }
@@ -381,8 +381,8 @@ func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "only the action RETAIN takes a retention")
 	case changesSetting(op):
 		return checkSetting(op)
-	case len(op.Id) == 0 || len(op.Id) > MaxJobIDBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "a job ID must have 1 to %d bytes", MaxJobIDBytes)
+	case len(op.Id) == 0 || len(op.Id) > maxJobIDBytes:
+		return problemf(trivetpb.Code_BAD_REQUEST, "a job ID must have 1 to %d bytes", maxJobIDBytes)
 	case needsReceipt(op) != (len(op.Receipt) > 0):
 		return problemf(trivetpb.Code_BAD_REQUEST, "ack, nack and extend require the job's receipt; retry and delete take none")
 	case op.DelayMs != 0 && op.Action != trivetpb.JobOp_NACK:

@@ -21,7 +21,7 @@ const (
 	retainedPrefix   = "retention_ms="
 )
 
-// queueControlIn returns what in the operation needs LevelQueueControl; "" if nothing does.
+// queueControlIn returns what in the operation needs levelQueueControl; "" if nothing does.
 func queueControlIn(op *trivetpb.Op) string {
 	switch {
 	case len(op.GetEnqueue().GetUnique()) > 0:
@@ -106,7 +106,7 @@ func (st *state) retentionOf(j job) (ms uint64) {
 }
 
 func (st *state) trackRetaining(name string, q *queue) {
-	if st.settings.Level < LevelQueueControl || q.dead.without(q.retentionMS) == "" {
+	if st.settings.Level < levelQueueControl || q.dead.without(q.retentionMS) == "" {
 		st.retaining.remove(name)
 	} else {
 		st.retaining.add(name)

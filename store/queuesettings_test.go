@@ -12,7 +12,7 @@ import (
 )
 
 func TestPauseRetentionAndUniqueJobsNeedLevelQueueControl(t *testing.T) {
-	s, unique := storeAt(t, LevelGroups), enqueueOp("q", "", 0)
+	s, unique := storeAt(t, levelGroups), enqueueOp("q", "", 0)
 	unique.GetEnqueue().Unique = []byte("u")
 	for _, op := range []*trivetpb.Op{
 		txnOp(unique), settingOp(trivetpb.JobOp_PAUSE, 0), settingOp(trivetpb.JobOp_RESUME, 0), settingOp(trivetpb.JobOp_RETAIN, 1000),
@@ -23,12 +23,12 @@ func TestPauseRetentionAndUniqueJobsNeedLevelQueueControl(t *testing.T) {
 	do(t, s, putOp("queues/q/settings/paused", "true"), putOp("queues/q/unique/1", "u"))
 	require.Zero(t, btreeOf(&s.state.queues).Len())
 	do(t, s, putOp("queues/q/data/1", ""), putOp("queues/q/jobs/1", ""))
-	require.True(t, s.HasJob("q", false))
-	apply(t, s, levelEntry(LevelQueueControl))
+	require.True(t, s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte("q")}))
+	apply(t, s, levelEntry(levelQueueControl))
 	requireDerivedSound(t, s.state)
-	require.False(t, s.HasJob("q", false))
+	require.False(t, s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte("q")}))
 	do(t, s, putOp("queues/q/settings/paused", "false"))
-	require.True(t, s.HasJob("q", false))
+	require.True(t, s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte("q")}))
 }
 
 func TestQueueReportsTheAgeOfItsOldestBlockedJob(t *testing.T) {
@@ -89,7 +89,7 @@ func TestAWorkerIsWokenOnlyForJobsThatItWouldGet(t *testing.T) {
 		do(t, s, enqueueOp("q", "suspect", 0))
 		for i := range uint64(2) {
 			receiveJobs(t, s, 1, 0)
-			fine(t, s, (i+1)*2*DefaultVisibilityMS, expire())
+			fine(t, s, (i+1)*2*defaultVisibilityMS, expire())
 		}
 		woken := make(chan struct{}, 1)
 		go func() {

@@ -2,7 +2,7 @@ package store
 
 // unsettledJobs lists the current revision's changes to queues that may require further writes, which
 // settleJobs makes. The writes follow from the changed keys, not from the operations, so they are the same for
-// an ack, an expired lease and a released worker's transaction. The lists are empty below LevelGroups.
+// an ack, an expired lease and a released worker's transaction. The lists are empty below levelGroups.
 type unsettledJobs struct {
 	deletions []jobDeletion
 	// delays lists the jobs whose delayed/ID was deleted with its lease. Each is also in deletions.
@@ -35,7 +35,7 @@ func (a *applier) settleJobs() {
 	}
 	for _, d := range a.unsettled.deletions {
 		switch {
-		case a.settings.Level >= LevelQueueControl:
+		case a.settings.Level >= levelQueueControl:
 			a.settleDeletion(d)
 		case d.part == partData:
 			_ = a.deleteParts(d.job, partGroup)
@@ -94,7 +94,7 @@ func (a *applier) discard(j job) {
 // forgetDeletions drops the unsettled deletions after the first n, for an operation that leaves its job
 // consistent.
 func (a *applier) forgetDeletions(n int) {
-	if a.settings.Level >= LevelQueueControl {
+	if a.settings.Level >= levelQueueControl {
 		a.unsettled.deletions = a.unsettled.deletions[:n]
 	}
 }

@@ -48,16 +48,6 @@ type jobWaiter struct {
 // JobWaiters returns the number of callers blocked in AwaitReceive, without locking.
 func (s *Store) JobWaiters() int { return int(s.jobWaiters.waiting.Load()) }
 
-// HasJob is CanReceive for a receive that does not skip suspects.
-func (s *Store) HasJob(queue string, ordered bool) bool {
-	return s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
-}
-
-// AwaitJob is AwaitReceive for a receive that does not skip suspects.
-func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (release func(revision uint64), _ error) {
-	return s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
-}
-
 // CanReceive reports whether a receive would find a job in the current state. It returns true while the Store
 // is Loading, because the state is unknown.
 func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {

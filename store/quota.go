@@ -6,16 +6,16 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// TTLOverheadBytes is what the quota charges for each key with a TTL beyond the first MaxLeases. That many were
-// free below LevelData, and stay free so that an upgrade cannot fill a store. With an automatic quota, fewer
+// ttlOverheadBytes is what the quota charges for each key with a TTL beyond the first maxLeases. That many were
+// free below levelData, and stay free so that an upgrade cannot fill a store. With an automatic quota, fewer
 // are free on small machines.
-const TTLOverheadBytes = 256
+const ttlOverheadBytes = 256
 
 // usage returns the size of the live data.
-func (st *state) usage(t totals) uint64 { return t.usage(int(st.scaled(MaxLeases))) }
+func (st *state) usage(t totals) uint64 { return t.usage(int(st.scaled(maxLeases))) }
 
 func (t totals) usage(freeTTLs int) uint64 {
-	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*TTLOverheadBytes
+	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*ttlOverheadBytes
 }
 
 // retryTotals counts the keys of jobs for retryAllowance and reserve.
@@ -32,7 +32,7 @@ type retryTotals struct {
 // count records that a job's key was created (+1) or deleted (-1).
 func (r *retryTotals) count(j job, part jobPart, change int) {
 	// A retry adds the key tries/ID, and replaces jobs/ID by delayed/ID.
-	const fixed = len(queuePrefix+"/tries/"+"1") + ItemOverheadBytes + len("delayed") - len("jobs")
+	const fixed = len(queuePrefix+"/tries/"+"1") + itemOverheadBytes + len("delayed") - len("jobs")
 	bytes := int64(change * (fixed + len(j.queue) + len(j.id)))
 	switch part {
 	case partData:

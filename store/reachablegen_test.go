@@ -303,7 +303,7 @@ func (g *explorer) marker(level uint64) *trivetpb.Command {
 	c.GetMarker().Settings = &trivetpb.Settings{
 		Level: level, HistoryRevisions: oneOf[uint64](g.Rand, 1, 5, 30), QuotaBytes: oneOf[uint64](g.Rand, 0, 0, 0, 6000),
 	}
-	if level >= LevelCapacity && g.oneIn(3) {
+	if level >= levelCapacity && g.oneIn(3) {
 		c.GetMarker().Settings.Capacity = &trivetpb.Capacity{QuotaBytes: 1 << 20, MemoryBytes: 128 << 20, Automatic: true}
 	}
 	return c
@@ -317,13 +317,13 @@ func (g *explorer) entry(level uint64) *trivetpb.Entry {
 	}
 	g.clockMS, g.unixMS = g.clockMS+step, g.unixMS+step
 	e := &trivetpb.Entry{ClockMs: g.clockMS}
-	if g.s.Level() >= LevelDated && !g.oneIn(20) {
+	if g.s.Level() >= levelDated && !g.oneIn(20) {
 		e.UnixMs = g.unixMS
 	}
 	for range 1 + g.IntN(5) {
 		switch n := g.IntN(200); {
 		case n < 20:
-			e.Commands = append(e.Commands, expireWith(uint32(bit(g.s.Level() >= LevelMeter && g.oneIn(2)))))
+			e.Commands = append(e.Commands, expireWith(uint32(bit(g.s.Level() >= levelMeter && g.oneIn(2)))))
 		case n == 20:
 			e.Commands = append(e.Commands, g.marker(level))
 		case n == 21 && len(g.backups) > 0:

@@ -32,7 +32,7 @@ func newReplicaSet(t *testing.T, eagerWork uint64) *replicaSet {
 func (r *replicaSet) apply(entry *trivetpb.Entry) (file []byte) {
 	t, before := r.t, r.replayed.Stats()
 	want := apply(t, r.replayed, proto.CloneOf(entry))                                         // stores retain parts of their input
-	if before.Settings.Level != LevelQueueControl && r.replayed.Level() != LevelQueueControl { // see leftovers.go
+	if before.Settings.Level != levelQueueControl && r.replayed.Level() != levelQueueControl { // see leftovers.go
 		require.Empty(t, changedTwice(r.replayed, before.Revision), "a key has two versions in one revision")
 	}
 	wantQueues, _ := r.replayed.Queues("", 100)

@@ -8,7 +8,7 @@ import (
 )
 
 // Some items take more memory than they count as live data, or will once their job fails. The difference
-// is the reserve. From LevelReserve, an automatic quota allows up to twice as much data as before, less the
+// is the reserve. From levelReserve, an automatic quota allows up to twice as much data as before, less the
 // reserve, but never less than before (sizing.Capacity). Fixed, prefix and disk limits ignore the reserve.
 // So raising the level cannot fill a store.
 //
@@ -24,7 +24,7 @@ var allocationSizes = [...]int{
 
 const pageBytes = 8192
 
-// paddingOf returns what the allocator adds to an item. ItemOverheadBytes already covers the padding of small
+// paddingOf returns what the allocator adds to an item. itemOverheadBytes already covers the padding of small
 // keys and values.
 func paddingOf(key string, v *keyindex.Version) uint64 {
 	return padding(len(key)) + padding(v.ValueLen())
@@ -62,7 +62,7 @@ func (st *state) quota(t totals) uint64 {
 
 // reserves reports whether the reserve can lower the quota.
 func (s *Settings) reserves() bool {
-	return s.Level >= LevelReserve && s.Capacity.Automatic && s.Capacity.MemoryBytes > 0
+	return s.Level >= levelReserve && s.Capacity.Automatic && s.Capacity.MemoryBytes > 0
 }
 
 func (s *Settings) quotaAfterReserve(reserved uint64) uint64 {
@@ -78,7 +78,7 @@ func (s Stats) Quota() uint64 { return s.Settings.quotaAfterReserve(s.ReservedBy
 
 // Reserve returns ReservedBytes, or sizing.UnknownReserve if the state's feature level has no reserve.
 func (s Stats) Reserve() uint64 {
-	if s.Settings.Level < LevelReserve {
+	if s.Settings.Level < levelReserve {
 		return sizing.UnknownReserve
 	}
 	return s.ReservedBytes
@@ -87,7 +87,7 @@ func (s Stats) Reserve() uint64 {
 // CapacityOf returns the live data that a member with the given memory limit and disk size can hold in addition
 // to ReservedBytes. A size of 0 limits nothing.
 func (s Stats) CapacityOf(memory, disk uint64) uint64 {
-	if s.Settings.Level < LevelReserve {
+	if s.Settings.Level < levelReserve {
 		return sizing.BaseCapacity(memory, disk)
 	}
 	return sizing.Capacity(memory, disk, s.ReservedBytes)

@@ -170,7 +170,7 @@ func TestReservedBytesDependOnlyOnTheState(t *testing.T) {
 
 		sources := []*Store{s}
 		if k.name != "unique jobs" { // level 8 has no unique jobs
-			sources = append(sources, fill(LevelReserve-1))
+			sources = append(sources, fill(levelReserve-1))
 		}
 		for _, source := range sources {
 			target := storeAt(t, Level)
@@ -184,7 +184,7 @@ func TestReservedBytesDependOnlyOnTheState(t *testing.T) {
 	}
 }
 
-// smallMemory has an automatic quota of 68 MiB below LevelReserve, and of 72 MiB from then on. ballastBytes
+// smallMemory has an automatic quota of 68 MiB below levelReserve, and of 72 MiB from then on. ballastBytes
 // stands for plain keys, which would take long to write.
 const smallMemory, ballastBytes = 400 << 20, 66 << 20
 
@@ -212,14 +212,14 @@ func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 			}
 			return k.add(t, s, 1<<20, 100_000), s
 		}
-		before, old := accepted(LevelReserve-1, true)
-		after, s := accepted(LevelReserve, true)
+		before, old := accepted(levelReserve-1, true)
+		after, s := accepted(levelReserve, true)
 		require.Greater(t, after, before*2, k.name)
 		require.LessOrEqual(t, s.Stats().Bytes+s.Stats().ReservedBytes, uint64(72<<20), k.name)
 		require.Equal(t, old.state.lockQuota(), s.state.lockQuota())
 
-		before, _ = accepted(LevelReserve-1, false)
-		after, _ = accepted(LevelReserve, false)
+		before, _ = accepted(levelReserve-1, false)
+		after, _ = accepted(levelReserve, false)
 		require.Equal(t, before, after, "%s, with a fixed quota", k.name)
 	}
 }
@@ -228,8 +228,8 @@ func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 func TestManyTinyQueuesCanFillTheAutomaticQuotaAndStillBeDrained(t *testing.T) {
 	kinds := itemKinds()
 	k := kinds[len(kinds)-1]
-	s := k.newStore(t, LevelReserve)
-	setAutomaticQuota(t, s, LevelReserve)
+	s := k.newStore(t, levelReserve)
+	setAutomaticQuota(t, s, levelReserve)
 	n := k.add(t, s, 1<<20, 0)
 	full := s.Stats()
 	require.Equal(t, sizing.BaseCapacity(smallMemory, 0), full.Quota())
@@ -242,8 +242,8 @@ func TestManyTinyQueuesCanFillTheAutomaticQuotaAndStillBeDrained(t *testing.T) {
 
 func TestJobsAwaitingARetryDoNotReduceTheFreeAutomaticQuota(t *testing.T) {
 	k := itemKind{queue: func(int) string { return "q" }, ops: func(_ int, value string) []*trivetpb.Op { return []*trivetpb.Op{enqueueOp("q", value, 0)} }}
-	s := k.newStore(t, LevelReserve)
-	setAutomaticQuota(t, s, LevelReserve)
+	s := k.newStore(t, levelReserve)
+	setAutomaticQuota(t, s, levelReserve)
 	room := func() uint64 { return s.Stats().Quota() - (s.Stats().Bytes - s.Stats().RetryBytes) }
 	n := k.add(t, s, 1<<20, 2000)
 	before := room()

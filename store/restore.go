@@ -331,8 +331,8 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the first record is not the header")
 	case s == nil || s.HistoryMs == 0 || s.HistoryRevisions == 0:
 		return corruptf("the header has no settings")
-	case validate.HasUnknown(h) || validate.HasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0),
-		s.Capacity != nil && (s.Level < LevelCapacity || validate.HasUnknown(s.Capacity)):
+	case validate.HasUnknown(h) || validate.HasUnknown(s), s.Level < levelLineage && (h.Cluster != "" || len(h.Ancestors) > 0),
+		s.Capacity != nil && (s.Level < levelCapacity || validate.HasUnknown(s.Capacity)):
 		return corruptf("the header has a field that is not known")
 	case h.CompactRevision < 1 || h.CompactRevision > h.Revision:
 		return corruptf("compact revision %d and revision %d", h.CompactRevision, h.Revision)
@@ -367,7 +367,7 @@ func (in *snapshotReader) readHeader() error {
 func (in *snapshotReader) maxRevision() uint64 {
 	switch {
 	case in.bounds.strict:
-		return MaxBackupRevision
+		return maxBackupRevision
 	case in.keep == keepBackup:
 		return math.MaxInt64 // as in the first releases
 	}

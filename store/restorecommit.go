@@ -15,7 +15,7 @@ import (
 // entry with the commit, the file is decoded under the lock; clients avoid that by committing only after every
 // chunk was acknowledged.
 //
-// From LevelRestore on, if the current state is large, the file is only verified here, and the command loads it
+// From levelRestore on, if the current state is large, the file is only verified here, and the command loads it
 // (loading.go).
 type prepared struct {
 	of *upload
@@ -44,7 +44,7 @@ func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
 
 func (s *Store) prepareUpload(st *state, u *upload, clockMS uint64) *prepared {
 	p := &prepared{of: u, level: st.settings.Level, quota: st.settings.restoreQuota(), size: u.size}
-	if p.level >= LevelRestore && s.staged == u && s.load.isLarge(st.retainedBytes()) {
+	if p.level >= levelRestore && s.staged == u && s.load.isLarge(st.retainedBytes()) {
 		p.err = verifyBackup(u.file(), p.level)
 	} else {
 		p.state, p.err = readBackup(u.file(), clockMS, p.level, p.quota)
@@ -165,7 +165,7 @@ func (s *Store) IsOwnPast(h *trivetpb.SnapshotHeader) bool {
 
 // restoreQuota returns the quota that limits a restore; 0 for none.
 func (s Settings) restoreQuota() uint64 {
-	if s.Level >= LevelRestore {
+	if s.Level >= levelRestore {
 		return 0
 	}
 	return s.Quota()

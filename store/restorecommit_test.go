@@ -172,7 +172,7 @@ func TestFailedRestoreChangesNothing(t *testing.T) {
 // TestRestoreChunkValidation: the rows are applied to the same store, one after the other.
 func TestRestoreChunkValidation(t *testing.T) {
 	s := New()
-	huge := restoreChunk(1, 0, make([]byte, MaxChunkBytes+1))
+	huge := restoreChunk(1, 0, make([]byte, maxChunkBytes+1))
 	for _, c := range []struct {
 		name   string
 		clock  uint64
@@ -219,11 +219,11 @@ func TestRestoreChunkValidation(t *testing.T) {
 		}
 	}
 	// The limit for the whole file.
-	u := &upload{id: 1, size: MaxUploadBytes - 1, deadlineMS: never}
+	u := &upload{id: 1, size: maxUploadBytes - 1, deadlineMS: never}
 	s.state.upload = u
-	r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, MaxUploadBytes-1, []byte("xy"))}})[0]
+	r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, maxUploadBytes-1, []byte("xy"))}})[0]
 	require.Equal(t, trivetpb.Code_TOO_LARGE, r.Problem.GetCode())
-	require.EqualValues(t, uint64(MaxUploadBytes), r.Problem.Limit)
+	require.EqualValues(t, uint64(maxUploadBytes), r.Problem.Limit)
 }
 
 // TestARestoreEndsAwaitLock: a call that waits for a lock of the old state fails, and one that

@@ -48,7 +48,7 @@ type nonKeyReader struct {
 	// attached counts the keys of each lease that is not in ttls. It is used only with keepLeases.
 	attached sortedMap[uint64, int]
 	ttls     ttlSummaries // the per-key leases; used only with keepLeases
-	leases   [2]int       // the numbers of leases that count toward MaxLeases: those without a lock, and those with one
+	leases   [2]int       // the numbers of leases that count toward maxLeases: those without a lock, and those with one
 	// indexLoads is parallel to rest.indexes.
 	indexLoads []indexLoad
 	backlog    indexBacklog
@@ -186,7 +186,7 @@ func (in *nonKeyReader) validDeadline(deadlineMS, maxMS uint64) bool {
 
 // validOwner reports whether a lease, session or idempotency key may have this owner at the file's level.
 func (in *nonKeyReader) validOwner(owner string) bool {
-	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
+	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= maxAPITokenNameBytes && isPlainText(owner)
 }
 
 // validAccount is validOwner for objects that have an owner only from levelFair on.
@@ -195,23 +195,23 @@ func (in *nonKeyReader) validAccount(name string) bool {
 }
 
 func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
-	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
+	limited := !m.GetOwn() || in.rest.settings.Level < levelData
 	switch {
-	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated),
-		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < LevelMeter):
+	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < levelDated),
+		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < levelMeter):
 		return "a lease has a field that is not known"
-	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // from LevelEtcd, clients may choose any ID
+	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < levelEtcd: // from levelEtcd, clients may choose any ID
 		return "a lease's id is not after the one before"
 	case m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
 		!m.Dated && (!in.validTTL(m.TtlMs) || !in.validDeadline(m.DeadlineMs, m.TtlMs)):
 		return "a lease's ttl or deadline"
 	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
 		return "a lease's lock"
-	case len(m.Pool) > 0 && (m.Own || len(m.Lock) > 0 || checkPoolName(m.Pool) != nil || in.rest.settings.Level < LevelPools):
+	case len(m.Pool) > 0 && (m.Own || len(m.Lock) > 0 || checkPoolName(m.Pool) != nil || in.rest.settings.Level < levelPools):
 		return "a lease's pool"
 	case !in.validOwner(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.validAccount(m.Owner):
 		return "a lease's owner"
-	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.leaseCount() >= MaxLeases:
+	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.leaseCount() >= maxLeases:
 		return "there are too many leases"
 	}
 	in.lastLease = m.Id
@@ -301,7 +301,7 @@ func (in *nonKeyReader) addSession(m *trivetpb.SnapshotSession) string {
 		return "a session's id is not after the one before"
 	case checkTTL(m.TtlMs, MaxSessionTTLMS) != nil || !in.validDeadline(m.DeadlineMs, m.TtlMs):
 		return "a session's ttl or deadline"
-	case m.Node && in.rest.nodeSessions >= MaxNodeSessions,
+	case m.Node && in.rest.nodeSessions >= maxNodeSessions,
 		!m.Node && in.rest.exceeds(sharedSessions, 1):
 		return "there are too many sessions"
 	case !in.validOwner(m.Owner):
@@ -326,14 +326,14 @@ func (in *nonKeyReader) addResult(m *trivetpb.SnapshotAnswer) string {
 		return in.addKeyed(m)
 	case in.session == nil || m.Session != in.session.id:
 		return "an answer is of another session"
-	case m.Seq <= in.lastSeq || m.Seq-in.session.ack > MaxOpenSeqs:
+	case m.Seq <= in.lastSeq || m.Seq-in.session.ack > maxOpenSeqs:
 		return "an answer's seq"
 	case len(m.IdempotencyKey)+len(m.Fingerprint)+len(m.Owner) > 0 || m.DeadlineMs|m.Token != 0 || m.Compact:
 		return "an answer has two identities"
 	}
 	in.lastSeq = m.Seq
 	s, bytes := in.session, in.rest.chargeOf(m.Result)
-	if s.node && s.bytes+bytes > MaxNodeAnswerBytes ||
+	if s.node && s.bytes+bytes > maxNodeAnswerBytes ||
 		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.exceeds(sharedResultBytes, bytes)) {
 		return "the answers are too large"
 	}
@@ -393,7 +393,7 @@ func (in *nonKeyReader) addUpload(m *trivetpb.SnapshotUpload) string {
 		return "the size of an upload's chunk"
 	case m.Upload != u.id || m.DeadlineMs != u.deadlineMS || m.Offset != u.size:
 		return "an upload's chunk is not that after the one before"
-	case !in.validDeadline(m.DeadlineMs, UploadMS):
+	case !in.validDeadline(m.DeadlineMs, uploadMS):
 		return "an upload's deadline"
 	}
 	u.add(m.Data)

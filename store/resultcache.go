@@ -241,7 +241,7 @@ func (st *state) newPage(number uint64) *resultPage {
 	return p
 }
 
-// maxFreePages is enough for a member session's full window of MaxOpenSeqs.
+// maxFreePages is enough for a member session's full window of maxOpenSeqs.
 const maxFreePages = 4096
 
 // maxFreeBufferBytes is the largest text buffer that a free page retains: enough for sixteen small txn results.

@@ -8,16 +8,16 @@ import (
 
 // Limits of sessions. Apply enforces them, so they must never change.
 const (
-	// MaxSessions and MaxNodeSessions are the separate limits on client and member sessions.
-	MaxSessions     = 100_000
-	MaxNodeSessions = 1000
-	// MaxOpenSeqs is how far a seq may be ahead of the session's ack.
-	MaxOpenSeqs = 65_536
-	// MaxSessionAnswerBytes limits the cached results of one client session, and MaxNodeAnswerBytes those of
+	// maxSessions and maxNodeSessions are the separate limits on client and member sessions.
+	maxSessions     = 100_000
+	maxNodeSessions = 1000
+	// maxOpenSeqs is how far a seq may be ahead of the session's ack.
+	maxOpenSeqs = 65_536
+	// MaxSessionAnswerBytes limits the cached results of one client session, and maxNodeAnswerBytes those of
 	// one member session. The shared limit for all client sessions is derived from MaxAnswerBytes (shares.go).
 	// A command whose result does not fit is rejected; results are never evicted early.
 	MaxSessionAnswerBytes = 16 << 20
-	MaxNodeAnswerBytes    = 64 << 20
+	maxNodeAnswerBytes    = 64 << 20
 	MaxAnswerBytes        = 128 << 20
 )
 
@@ -50,7 +50,7 @@ func (s *session) hashNow() uint64 {
 
 func (a *applier) sessionOpen(c *trivetpb.SessionOpen, result *trivetpb.Result) *trivetpb.Problem {
 	if c.Node {
-		if a.nodeSessions >= MaxNodeSessions {
+		if a.nodeSessions >= maxNodeSessions {
 			return problemf(trivetpb.Code_OVERLOADED, "too many member sessions are open (%d)", a.nodeSessions)
 		}
 	} else if !a.fits(sharedSessions, a.account, 1) {

@@ -146,9 +146,9 @@ func TestSessionIdentityValidation(t *testing.T) {
 		"a repeat with a higher ack": {&trivetpb.Command{Session: known, Seq: 20, Ack: 19}, 0, false, true, ""},
 		"what was acknowledged":      {&trivetpb.Command{Session: known, Seq: 10, Ack: 0}, trivetpb.Code_BAD_REQUEST, true, false, "was discarded"},
 		"the first, long ago":        {&trivetpb.Command{Session: known, Seq: 1, Ack: 0}, trivetpb.Code_BAD_REQUEST, true, false, "10 was acknowledged"},
-		"the last of the window":     {&trivetpb.Command{Session: known, Seq: 10 + MaxOpenSeqs, Ack: 10}, 0, false, false, ""},
-		"past the window":            {&trivetpb.Command{Session: known, Seq: 11 + MaxOpenSeqs, Ack: 10}, trivetpb.Code_BAD_REQUEST, false, false, "the limit is 65536"},
-		"its ack makes the window":   {&trivetpb.Command{Session: known, Seq: 11 + MaxOpenSeqs, Ack: 11}, 0, false, false, ""},
+		"the last of the window":     {&trivetpb.Command{Session: known, Seq: 10 + maxOpenSeqs, Ack: 10}, 0, false, false, ""},
+		"past the window":            {&trivetpb.Command{Session: known, Seq: 11 + maxOpenSeqs, Ack: 10}, trivetpb.Code_BAD_REQUEST, false, false, "the limit is 65536"},
+		"its ack makes the window":   {&trivetpb.Command{Session: known, Seq: 11 + maxOpenSeqs, Ack: 11}, 0, false, false, ""},
 		"its ack takes it back":      {&trivetpb.Command{Session: known, Seq: 30, Ack: 30}, trivetpb.Code_BAD_REQUEST, false, false, "not less than the seq"},
 		"no such session":            {&trivetpb.Command{Session: 12345, Seq: 1}, trivetpb.Code_SESSION_EXPIRED, true, false, "session 12345"},
 		"a session without a seq":    {&trivetpb.Command{Session: known}, trivetpb.Code_BAD_REQUEST, false, false, "needs a seq"},
@@ -256,7 +256,7 @@ func TestAnIdempotencyKeyIsRememberedForTenMinutes(t *testing.T) {
 func TestAbandonedSessionsExpireWithinADay(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(Level))
-	for range MaxSessions {
+	for range maxSessions {
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{openSession(MaxTTLMS, false)}})
 	}
 	fine(t, s, dayMS, expire())
@@ -265,10 +265,10 @@ func TestAbandonedSessionsExpireWithinADay(t *testing.T) {
 
 func TestSessionCountLimit(t *testing.T) {
 	s := New()
-	for i := range MaxSessions {
+	for i := range maxSessions {
 		fineFast(t, s, openSession(1000+uint64(i%5), false))
 	}
-	for range MaxNodeSessions {
+	for range maxNodeSessions {
 		fineFast(t, s, openSession(5000, true))
 	}
 	r := apply(t, s, &trivetpb.Entry{ClockMs: 1000, Commands: []*trivetpb.Command{

@@ -50,22 +50,22 @@ func (st *state) limit(r resource) int64 {
 func (st *state) fullLimit(r resource) int64 {
 	switch r {
 	case sharedSessions:
-		return MaxSessions
+		return maxSessions
 	case sharedResultBytes:
 		return MaxAnswerBytes
 	case sharedKeyedBytes:
 		if st.settings.Level < levelShares {
-			return MaxKeyedBytes
+			return maxKeyedBytes
 		}
-		return MaxKeyedBytes2
+		return maxKeyedBytes2
 	case sharedLockBytes:
 		return st.lockQuota()
 	case sharedWaiters:
-		return MaxWaiters
+		return maxWaiters
 	case sharedInstances:
 		return maxTotalInstances
 	default: // leases and locks
-		return MaxLeases
+		return maxLeases
 	}
 }
 

@@ -83,7 +83,7 @@ func TestTokenNameCanOpenSessionsAfterAnotherHasReachedMaxSessions(t *testing.T)
 	open := func(team, n int) *trivetpb.Problem {
 		return apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{by(team, openSession(9000, false))}, n)})[n-1].Problem
 	}
-	require.Nil(t, open(shop, MaxSessions))
+	require.Nil(t, open(shop, maxSessions))
 	require.Equal(t, "too many sessions are open (100000)", open(bank, 1).GetDetail())
 	apply(t, s, levelEntry(levelFair))
 	require.Nil(t, open(bank, 1))
@@ -160,7 +160,7 @@ func TestTokenThatReadsAPoolMayWriteOnlyItsOwnFollowerKeys(t *testing.T) {
 }
 
 func TestPoolFollowerKeysAreDeletedWithTheLastAPITokenOfTheirOwner(t *testing.T) {
-	for _, level := range []uint64{LevelMeter - 1, LevelMeter} {
+	for _, level := range []uint64{levelMeter - 1, levelMeter} {
 		s := storeAt(t, level)
 		reads := &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}
 		expiring := createToken("lb", 2, reads)
@@ -173,8 +173,8 @@ func TestPoolFollowerKeysAreDeletedWithTheLastAPITokenOfTheirOwner(t *testing.T)
 		fine(t, s, 0, revokeToken(tokenID(1)))
 		require.EqualValues(t, 2, followers(), "a rotation keeps the entry")
 		fine(t, s, 1000, expire())
-		require.Equal(t, 2-bit(level >= LevelMeter), followers())
+		require.Equal(t, 2-bit(level >= levelMeter), followers())
 		fine(t, s, 1000, revokeToken(tokenID(3)))
-		require.Equal(t, 2-2*bit(level >= LevelMeter), followers())
+		require.Equal(t, 2-2*bit(level >= levelMeter), followers())
 	}
 }

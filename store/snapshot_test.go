@@ -403,7 +403,7 @@ func TestSnapshotWithInvalidNonKeyRecordsIsRejected(t *testing.T) {
 		"an answer before its session": func(r records) records { return moved(r, resultAt(r, 0), sessionAt(r, 0)) },
 		"an answer's seq":              func(r records) records { cachedResult(r, 0).Seq++; return r },
 		"an acknowledged answer":       func(r records) records { cachedResult(r, 0).Seq = 0; return r },
-		"an answer past the window":    func(r records) records { cachedResult(r, 0).Seq += MaxOpenSeqs; return r },
+		"an answer past the window":    func(r records) records { cachedResult(r, 0).Seq += maxOpenSeqs; return r },
 		"an answer of two identities":  func(r records) records { cachedResult(r, 0).IdempotencyKey = []byte("key"); return r },
 		"an answer that ends":          func(r records) records { cachedResult(r, 0).DeadlineMs = 1; return r },
 		"an answer without a result":   func(r records) records { cachedResult(r, 0).Result = nil; return r },

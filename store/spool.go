@@ -42,7 +42,7 @@ func (u *upload) releaseSpool() {
 
 // spill moves the chunks of a large upload from memory to its spool.
 func (u *upload) spill(o *LoadOptions, level uint64) {
-	if o.OpenSpool == nil || level < LevelOneState || !o.spools(u.size) || u.spoolFailed {
+	if o.OpenSpool == nil || level < levelOneState || !o.spools(u.size) || u.spoolFailed {
 		return
 	}
 	if u.spool == nil {

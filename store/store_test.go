@@ -163,7 +163,7 @@ func TestStoreOverItsQuotaAcceptsOnlyWritesThatDoNotGrowIt(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", strings.Repeat("x", 100)), putOp("b", strings.Repeat("x", 100)))
 	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 300})) // the store already exceeds this quota
-	require.EqualValues(t, DefaultHistoryMS, s.Stats().Settings.HistoryMS, "0 is the default")
+	require.EqualValues(t, defaultHistoryMS, s.Stats().Settings.HistoryMS, "0 is the default")
 	before := s.Stats()
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, do(t, s, putOp("c", "")).Problem.GetCode())
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, do(t, s, putOp("a", strings.Repeat("y", 101))).Problem.GetCode())
@@ -253,11 +253,11 @@ func TestEntryWithUnknownFieldsIsNotApplied(t *testing.T) {
 func TestLogIndexMustIncrease(t *testing.T) {
 	s := New()
 	_, err := s.Apply(0, &trivetpb.Entry{})
-	require.ErrorIs(t, err, ErrIndex)
+	require.ErrorIs(t, err, errIndex)
 	_, err = s.Apply(7, &trivetpb.Entry{})
 	require.NoError(t, err)
 	_, err = s.Apply(7, entryOf(0, putOp("a", "1")))
-	require.ErrorIs(t, err, ErrIndex)
+	require.ErrorIs(t, err, errIndex)
 	s.Advance(6)
 	require.EqualValues(t, 7, s.Index())
 	s.Advance(8)

@@ -12,12 +12,12 @@ import (
 
 // Limits of uploads. Apply enforces them, so they must never change.
 const (
-	// MaxChunkBytes is the maximum size of a RestoreChunk. Empty chunks are rejected.
-	MaxChunkBytes = 4 << 20
-	// MaxUploadBytes is the largest file that can be restored below LevelRestore.
-	MaxUploadBytes = 4 << 30
-	// UploadMS is how long a staged upload is kept after its last chunk.
-	UploadMS = 60 * 1000
+	// maxChunkBytes is the maximum size of a RestoreChunk. Empty chunks are rejected.
+	maxChunkBytes = 4 << 20
+	// maxUploadBytes is the largest file that can be restored below levelRestore.
+	maxUploadBytes = 4 << 30
+	// uploadMS is how long a staged upload is kept after its last chunk.
+	uploadMS = 60 * 1000
 )
 
 // upload is a snapshot file being staged for a restore. There is at most one at a time.
@@ -89,7 +89,7 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 		case err != nil:
 			return a.failEntry(err)
 		case has:
-			u.deadlineMS = after(a.clockMS, UploadMS)
+			u.deadlineMS = after(a.clockMS, uploadMS)
 			return nil
 		}
 	}
@@ -106,19 +106,19 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	case c.Offset != u.size:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the chunk is for offset %d, and %d bytes are staged", c.Offset, u.size)
 	case !a.mayStage(u.size + uint64(len(c.Data))):
-		p := problemf(trivetpb.Code_TOO_LARGE, "the file has more than %d bytes", uint64(MaxUploadBytes))
-		p.Limit = MaxUploadBytes
+		p := problemf(trivetpb.Code_TOO_LARGE, "the file has more than %d bytes", uint64(maxUploadBytes))
+		p.Limit = maxUploadBytes
 		return p
 	}
 	u.add(c.Data)
-	u.deadlineMS = after(a.clockMS, UploadMS)
+	u.deadlineMS = after(a.clockMS, uploadMS)
 	return nil
 }
 
-// mayStage reports whether an upload may have this size. From LevelRestore on, the state machine allows any
+// mayStage reports whether an upload may have this size. From levelRestore on, the state machine allows any
 // size, and the proposer checks that the file fits in the members' memory.
 func (st *state) mayStage(bytes uint64) bool {
-	return bytes <= MaxUploadBytes || st.settings.Level >= LevelRestore
+	return bytes <= maxUploadBytes || st.settings.Level >= levelRestore
 }
 
 // UploadBytes returns how much of a snapshot file is staged for a restore.
@@ -142,9 +142,9 @@ func checkChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	switch n := len(c.Data); {
 	case n == 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the chunk is empty")
-	case n > MaxChunkBytes:
-		p := problemf(trivetpb.Code_TOO_LARGE, "the chunk has %d bytes, and may have %d", n, MaxChunkBytes)
-		p.Limit = MaxChunkBytes
+	case n > maxChunkBytes:
+		p := problemf(trivetpb.Code_TOO_LARGE, "the chunk has %d bytes, and may have %d", n, maxChunkBytes)
+		p.Limit = maxChunkBytes
 		return p
 	}
 	return nil

@@ -220,12 +220,11 @@ func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 	return v.count(r)
 }
 
-// Do executes a read-only operation (see ReadOnly). Any other or invalid operation yields a result
+// DoInSteps executes a read-only operation (see ReadOnly). Any other or invalid operation yields a result
 // with a Problem. The operation is not retained, and the result's bytes must not be modified.
-func (v *View) Do(op *trivetpb.Op) *trivetpb.Result { return v.DoInSteps(op, nil) }
-
-// DoInSteps is like Do, but calls between, if it is not nil, after about every half millisecond of work. A
-// server can use that to let other requests run first.
+//
+// It calls between, if it is not nil, after about every half millisecond of work. A server can use that
+// to let other requests run first.
 func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)

@@ -86,7 +86,7 @@ func TestAClosedViewPanics(t *testing.T) {
 	v.Close()
 	require.Panics(t, func() { v.Get([]byte("a")) })
 	require.Panics(t, func() { v.Count(nil) })
-	require.Panics(t, func() { v.Do(getOp("a")) })
+	require.Panics(t, func() { v.DoInSteps(getOp("a"), nil) })
 	require.Panics(t, func() { _ = v.WriteSnapshot(&bytes.Buffer{}) })
 	require.Panics(t, func() {
 		for range items {
@@ -100,15 +100,15 @@ func TestViewExecutesOnlyReads(t *testing.T) {
 	do(t, s, putOp("a", "2"))
 	v := view(t, s, 2)
 	for _, op := range []*trivetpb.Op{putOp("a", ""), txnOp(putOp("a", "")), {}, nil, txnOp(txnOp(deleteOp("a")))} {
-		r := v.Do(op)
+		r := v.DoInSteps(op, nil)
 		require.Equal(t, trivetpb.Code_BAD_REQUEST, r.Problem.GetCode())
 		require.Nil(t, r.Result)
 	}
-	require.Equal(t, trivetpb.Code_BAD_KEY, v.Do(getOp("")).Problem.GetCode())
+	require.Equal(t, trivetpb.Code_BAD_KEY, v.DoInSteps(getOp(""), nil).Problem.GetCode())
 	// A txn that only reads also compares at the View's revision.
 	op := txnOp(getOp("a"))
 	op.GetTxn().If = []*trivetpb.Compare{{Key: []byte("a"), Value: []byte("1")}}
-	r := v.Do(op)
+	r := v.DoInSteps(op, nil)
 	require.True(t, r.GetTxn().Succeeded)
 	require.Equal(t, "1", string(r.GetTxn().Results[0].GetGet().Item.Value))
 	require.EqualValues(t, 2, r.Revision)

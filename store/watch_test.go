@@ -70,7 +70,7 @@ func frameText(f *Frame) string {
 		default:
 			fmt.Fprintf(&b, "=%s(%d %d)", it.Value, it.CreateRevision, it.Version)
 		}
-		if it.ModRevision != f.Revision || e.Revision() != f.Revision {
+		if it.ModRevision != f.Revision || e.revision() != f.Revision {
 			b.WriteString(" at another revision")
 		}
 		if prev, ok := e.Prev(); ok {

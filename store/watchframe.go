@@ -28,8 +28,8 @@ func (e *Event) Deleted() bool { return !e.v.Live() }
 // Expired reports whether the key was deleted because its lease expired.
 func (e *Event) Expired() bool { return e.Deleted() && e.v.Expired() }
 
-// Revision returns the revision of the change.
-func (e *Event) Revision() uint64 { return e.v.Mod }
+// revision returns the revision of the change.
+func (e *Event) revision() uint64 { return e.v.Mod }
 
 // Item returns the item after the change. For a deletion, only Key and ModRevision are set. The value must not
 // be modified.
@@ -60,11 +60,11 @@ func (e *Event) bytes() int64 {
 	return n
 }
 
-// FrameEncodings and EtcdFrameEncodings are the numbers of encodings that a Frame can cache for the
+// FrameEncodings and etcdFrameEncodings are the numbers of encodings that a Frame can cache for the
 // HTTP and etcd APIs.
 const (
 	FrameEncodings     = 6
-	EtcdFrameEncodings = 2
+	etcdFrameEncodings = 2
 )
 
 // Frame holds one revision's changes to a watched range, in order. It is immutable and safe for
@@ -82,7 +82,7 @@ type Frame struct {
 
 	// encoded caches the results of Encoded. kept is their total size, or negative once the frame has left the
 	// ring and must cache no more.
-	encoded [FrameEncodings + EtcdFrameEncodings]atomic.Pointer[[]byte]
+	encoded [FrameEncodings + etcdFrameEncodings]atomic.Pointer[[]byte]
 	kept    atomic.Int64
 	ring    *frameRing // accounts for the cached encodings; nil if the frame caches none
 }
@@ -101,7 +101,7 @@ func (f *Frame) add(e Event) {
 	f.bytes += e.bytes()
 }
 
-// Encoded returns the result of encode for a kind below FrameEncodings+EtcdFrameEncodings. Shared
+// Encoded returns the result of encode for a kind below FrameEncodings+etcdFrameEncodings. Shared
 // frames cache it, although concurrent callers may each encode. The bytes must not be modified.
 func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 	if b := f.encoded[kind].Load(); b != nil {
@@ -120,8 +120,8 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 	return b
 }
 
-// Shared reports whether the frame caches its encodings for all watchers.
-func (f *Frame) Shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
+// shared reports whether the frame caches its encodings for all watchers.
+func (f *Frame) shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
 
 // maxSmallFrameBytes is the largest total size of events for which a frame can be Small.
 const maxSmallFrameBytes = 64 << 10
@@ -129,7 +129,7 @@ const maxSmallFrameBytes = 64 << 10
 // Small reports whether the frame is shared, and small enough to be encoded without reserving memory. It is
 // false for every frame while the frames and their encodings exceed twice the ring's limit.
 func (f *Frame) Small() bool {
-	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
+	return f.shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
 }
 
 // link connects two frames of a group. A watcher holds only the link after the last frame that it returned.

@@ -86,7 +86,7 @@ func (h *watches) eventsOf(changes *changeList, first int) *revisionEvents {
 
 // frameFor returns a group's frame, which has no events until withEvents is called.
 func (all *revisionEvents) frameFor(g *watchGroup) *Frame {
-	return &Frame{Revision: all.events[0].Revision(), late: &lateEvents{of: all, group: g}}
+	return &Frame{Revision: all.events[0].revision(), late: &lateEvents{of: all, group: g}}
 }
 
 // in returns the events in a group's range.

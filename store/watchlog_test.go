@@ -55,15 +55,15 @@ func (l *changeLog) apply(t require.TestingT, index uint64, e *trivetpb.Entry) {
 // next returns the text of the first frame for the range after the revision; "" if there is none up
 // to the revision last.
 func (l *changeLog) next(g *watchGroup, after, last uint64) (text string, revision uint64) {
-	i := sort.Search(len(l.events), func(i int) bool { return l.events[i].Revision() > after })
+	i := sort.Search(len(l.events), func(i int) bool { return l.events[i].revision() > after })
 	var f *Frame
 	for _, e := range l.events[i:] {
-		if e.Revision() > last || (f != nil && f.Revision != e.Revision()) {
+		if e.revision() > last || (f != nil && f.Revision != e.revision()) {
 			break
 		}
 		if g.holds(e.Key) {
 			if f == nil {
-				f = newFrame(e.Revision())
+				f = newFrame(e.revision())
 			}
 			f.add(e)
 		}

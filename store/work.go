@@ -7,7 +7,7 @@ import "trivet/internal/trivetpb"
 // erased, scanned, parsed and indexed, so a new kind of command is bounded without any code of its own.
 //
 // From levelWork, commands run until their entry has done EntryWork. A later command that needs more than
-// lightWork is undone and deferred, and the member that proposed it puts it in another entry. From LevelMeter,
+// lightWork is undone and deferred, and the member that proposed it puts it in another entry. From levelMeter,
 // once the lighter commands have done another EntryWork, every further command is deferred, unless
 // neverDeferred exempts it. So an entry takes little longer than its largest command, and work alone never
 // fails a request.
@@ -19,7 +19,7 @@ const (
 	lightWork = 1 << 10
 
 	// keyWork is for each written or erased key, and indexWork for each changed index entry. Below
-	// LevelMeter, keyWork is charged only for deleted ranges and revoked leases.
+	// levelMeter, keyWork is charged only for deleted ranges and revoked leases.
 	keyWork   = 16
 	indexWork = 48
 	// deadlineWork is for starting or ending a lease, or anything else with a deadline.
@@ -40,9 +40,9 @@ func (b *budget) charge(work uint64) {
 	}
 }
 
-// meter is like charge, for work that counts only from LevelMeter on.
+// meter is like charge, for work that counts only from levelMeter on.
 func (a *applier) meter(work uint64) {
-	if a.settings.Level >= LevelMeter {
+	if a.settings.Level >= levelMeter {
 		a.budget.work += work
 	}
 }
@@ -51,14 +51,14 @@ func (a *applier) meter(work uint64) {
 func (b *budget) afford(work uint64) *trivetpb.Problem {
 	switch {
 	case !b.metered:
-		b.charge(work) // below LevelMeter, the work is not charged elsewhere
+		b.charge(work) // below levelMeter, the work is not charged elsewhere
 	case b.light && b.work+work > lightWork:
 		return trivetpb.NewDeferral()
 	}
 	return b.checkExhausted()
 }
 
-// done returns the command's work. Below LevelMeter, a deferred command counts as 0, because its work may have
+// done returns the command's work. Below levelMeter, a deferred command counts as 0, because its work may have
 // been charged in advance and not performed.
 func (b *budget) done() uint64 {
 	if b.deferred && !b.metered {
@@ -73,7 +73,7 @@ func (a *applier) workSoFar() uint64 { return a.work + a.budget.done() }
 // hasRoomFor reports whether the entry's work so far allows command c to start.
 func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 	work := a.workSoFar()
-	if work < EntryWork || a.settings.Level < LevelMeter {
+	if work < EntryWork || a.settings.Level < levelMeter {
 		return true
 	}
 	if a.spentAt == 0 {

@@ -11,7 +11,7 @@ const (
 	// No further bulk batch is sent while those in flight total maxBulkBytesInFlight or more.
 	maxBulkBytesInFlight = 4 << 20
 	// maxUnackedSeqs limits how many of this member's commands may overtake one that is unfinished
-	// (tooManyUnacked). It is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's
+	// (tooManyUnacked). It is half of the store's maxOpenSeqs, beyond which the state machine refuses a session's
 	// commands.
 	maxUnackedSeqs = 1 << 15
 )

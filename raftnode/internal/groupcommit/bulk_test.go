@@ -59,7 +59,7 @@ func TestSmallWritesDoNotWaitForQueuedLargeOnes(t *testing.T) {
 
 // The state machine refuses a command whose seq is too far ahead of its session's ack.
 func TestPendingForwardKeepsUnackedSessionSequenceNumbersWithinTheLimit(t *testing.T) {
-	const maxOpenSeqs = 65_536 // store.MaxOpenSeqs
+	const maxOpenSeqs = 65_536 // the store's maxOpenSeqs
 	d := newFakeQueue()
 	d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"
 	small, delivered := commandsOf(bulkCommands-1, 10), 1
