@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"strings"
 	"testing"
 
@@ -9,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi/internal/media"
-	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -139,58 +137,6 @@ func TestInvalidPoolRequestsAreRejected(t *testing.T) {
 		p := d.do("GET", path, "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 		require.Contains(t, p.Detail, `there is no pool "b"`)
 	}
-}
-
-func nothingIsProposedEarly(t *testing.T) {
-	node := newRecordingNode(nil)
-	d := openVirtualDoor(t, node.soloNode, Config{})
-	guard := "Trivet-Owner: b/17=4711"
-	for _, row := range [][]string{
-		{"PUT", "/v1/pools/b", ""},
-		{"DELETE", "/v1/pools/b", ""},
-		{"PUT", "/v1/pools/b/instances/b-1", `{"address":"h:1"}`},
-		{"DELETE", "/v1/pools/b/instances/b-1", ""},
-		{"POST", "/v1/pools/b/instances/b-1/drain?wait=1h", ""},
-		{"POST", "/v1/pools/b/release", `{"partitions":[{"partition":1,"token":1}]}`},
-		{"PUT", "/v1/pools/b/followers/f", `{"revision":1}`},
-		{"PUT", "/v1/kv/k", "v", guard},
-		{"POST", "/v1/txn", `{"guard":[{"pool":"b","partition":17,"token":4711}]}`},
-		{"POST", "/v1/locks/l", "", guard},
-		{"PUT", "/v1/kv/k?ttl=30d", ""},
-		{"POST", "/v1/txn", `{"else":[{"op":"put","key":"a","value":"","ttl":"25h"}]}`},
-		{"POST", "/v1/leases", `{"ttl":"25h"}`},
-		{"POST", "/v1/locks/l", `{"ttl":"25h"}`},
-	} {
-		path, query, _ := strings.Cut(row[1], "?")
-		r := d.do(row[0], path+"?timeout=5ms&"+query, row[2], row[3:]...)
-		require.Equal(t, 503, r.status, "%v: %s", row, r.body)
-		p := r.problem(t)
-		require.Equal(t, "not_applied", p.Outcome)
-		require.Contains(t, p.Detail, "only after all members are upgraded")
-		require.Empty(t, node.taken())
-	}
-	// The other writes of the batch are applied.
-	node.advance(t, gate.NewClusterWait)
-	batch := `{"ops":[{"op":"put","key":"a","value":""},
-		{"op":"put","key":"b","value":"","guard":[{"pool":"b","partition":17,"token":4711}]},{"op":"add","key":"c","delta":1}]}`
-	r := d.do("POST", "/v1/batch", batch)
-	require.Equal(t, 1, strings.Count(r.body, `"code":"upgrading"`), r.body)
-	require.Equal(t, []string{"a", "c"}, keysOf(node.taken()))
-	d.do("POST", "/v1/batch", batch, "Idempotency-Key: k")
-	require.Equal(t, []string{"a", "c"}, keysOf(node.taken()))
-	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) {
-		return nil, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}
-	}
-	r = d.do("POST", "/v1/batch", batch)
-	require.Equal(t, 2, strings.Count(r.body, `"code":"no_leader"`), r.body)
-	require.Equal(t, 1, strings.Count(r.body, `"code":"upgrading"`), r.body)
-}
-
-func keysOf(commands []*trivetpb.Command) (keys []string) {
-	for _, c := range commands {
-		keys = append(keys, string(c.GetOp().GetPut().GetKey())+string(c.GetOp().GetAdd().GetKey()))
-	}
-	return keys
 }
 
 // A partition guard is accepted as a header, in JSON and in protobuf.

@@ -297,31 +297,3 @@ func etcdFeatureInOne(op *trivetpb.Op) string {
 	}
 	return ""
 }
-
-// longestTTLIn returns the longest TTL, in milliseconds, of the command's puts, lease grant, lock request or
-// pool settings. It ignores other TTLs, such as those of sessions and counters.
-func longestTTLIn(c *trivetpb.Command) uint64 {
-	switch c := c.Command.(type) {
-	case *trivetpb.Command_Op:
-		return longestTTLInOp(c.Op)
-	case *trivetpb.Command_LeaseGrant:
-		return c.LeaseGrant.TtlMs
-	case *trivetpb.Command_LockAcquire:
-		return c.LockAcquire.TtlMs
-	case *trivetpb.Command_PoolPut:
-		return c.PoolPut.TtlMs
-	}
-	return 0
-}
-
-func longestTTLInOp(op *trivetpb.Op) uint64 {
-	longest := op.GetPut().GetTtlMs()
-	if txn := op.GetTxn(); txn != nil {
-		for _, ops := range [...][]*trivetpb.Op{txn.Then, txn.Else} {
-			for _, op := range ops {
-				longest = max(longest, longestTTLInOp(op))
-			}
-		}
-	}
-	return longest
-}
