@@ -35,6 +35,9 @@ func TestEmptyValueNeverWidensAWrite(t *testing.T) {
 			refused(keys.String(), errorOfCall(c.DeleteRange(ctx, keys, client.WithIdempotencyKey("range"))))
 			inTxn(client.OpDeleteRange(keys))
 		}
+		refused("Unique", errorOfCall(q.Enqueue(ctx, nil, client.Unique(""))))
+		_, _, err := c.TokenCreate(ctx, client.NewToken{Name: "n", Rules: []client.TokenRule{{Of: client.RuleOfKeys, Right: client.RightWrite}}})
+		assert.ErrorContains(t, err, "either a Prefix or All")
 		inTxn(client.Op{})
 		inTxn(client.OpDelete(""))
 		inTxn(client.OpPut("k", nil, client.WithLease(0)))

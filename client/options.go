@@ -357,6 +357,7 @@ type params struct {
 	runAt      time.Time
 	group      string
 	unique     string
+	hasUnique  bool
 	nack       nack
 
 	hasLease, hasTTL bool

@@ -96,8 +96,10 @@ func Group(name string) DelayOption { return DelayOption{func(p *params) { p.gro
 // Unique deduplicates jobs by key. If a job with the same key has not been delivered yet, nothing is enqueued
 // and that job's ID is returned; the job keeps its payload, group and schedule. A running job does not count as
 // a duplicate, because it started before this enqueue. To keep the new job from overlapping with the running
-// one, also use the key as the [Group]. The key is UTF-8 text of up to 256 bytes; "" means no key.
-func Unique(key string) DelayOption { return DelayOption{func(p *params) { p.unique = key }} }
+// one, also use the key as the [Group]. The key is UTF-8 text of 1 to 256 bytes.
+func Unique(key string) DelayOption {
+	return DelayOption{func(p *params) { p.unique, p.hasUnique = key, true }}
+}
 
 // EnqueueResult is the result of OpEnqueue.
 type EnqueueResult struct {
@@ -127,6 +129,9 @@ func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
 	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) {
 		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
+	}
+	if p.hasUnique && p.unique == "" {
+		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the unique key is empty: give it a value, or omit the option")}
 	}
 	if e := checkUnit("enqueue to "+quoteShort(q.name), "delay", p.delay); e != nil {
 		return Op{invalid: e}
