@@ -297,7 +297,11 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	case c.First && a.hadAPITokens:
 		return problemf(trivetpb.Code_PRECONDITION_FAILED, "this is not the first token of the cluster")
 	case a.apiTokens.len() >= maxAPITokens:
-		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d tokens: revoke unused ones", a.apiTokens.len())
+		code := trivetpb.Code_QUOTA_EXCEEDED
+		if a.settings.Level < levelTokenLimit {
+			code = trivetpb.Code_OVERLOADED
+		}
+		return problemf(code, "the cluster already has the maximum of %d tokens: revoke unused ones", a.apiTokens.len())
 	}
 	setTokenResult(result, a.issueToken(c))
 	return nil

@@ -454,3 +454,15 @@ func TestCertificateBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
 	require.True(t, bound().Metrics)
 	require.Zero(t, bound().DeadlineMs)
 }
+
+func TestOneTokenTooManyIsRefusedFinally(t *testing.T) {
+	for level, code := range map[uint64]trivetpb.Code{levelTokenLimit - 1: trivetpb.Code_OVERLOADED, levelTokenLimit: trivetpb.Code_QUOTA_EXCEEDED} {
+		s := storeAt(t, level)
+		commands := make([]*trivetpb.Command, maxAPITokens)
+		for n := range commands {
+			commands[n] = createToken("name", n)
+		}
+		fine(t, s, 0, commands...)
+		refused(t, s, 0, code, createToken("name", maxAPITokens))
+	}
+}

@@ -32,8 +32,8 @@ func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result)
 	a.frozenIndexes = nil
 	x, all, changed := newIndex(proto.CloneOf(spec)), slices.Clone(a.indexes), true
 	switch {
-	case !exists:
-		all = slices.Insert(all, i, x)
+	case !exists, a.indexes[i].state == trivetpb.SnapshotIndex_FAILED && a.settings.Level >= levelStrictBuilds:
+		all = slices.Replace(all, i, i+int(bit(exists)), x)
 		if p := checkIndexCount(all); p != nil {
 			return p
 		}
@@ -137,6 +137,8 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		}
 		if x.cursor, x.failure = c.Key(), x.violation(held, maybeDuplicate); full {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
+		} else if (x.spec.Strict || x.spec.Unique) && a.settings.Level >= levelStrictBuilds && x.isEncodedTwice(v.Bytes()) {
+			x.failure = trivetpb.Code_NOT_INDEXABLE
 		}
 		return x.failure == trivetpb.Code_OK
 	})

@@ -464,6 +464,31 @@ func TestStrictAndUniqueIndexesRejectADoublyJSONEncodedDocument(t *testing.T) {
 	}
 }
 
+func TestTheBuildOfAStrictIndexFailsAtADoublyJSONEncodedDocument(t *testing.T) {
+	info := func(s *Store) IndexInfo {
+		v, err := s.View(0)
+		require.NoError(t, err)
+		defer v.Close()
+		info, _ := v.Index("x")
+		return info
+	}
+	put, lenient := opCommand(putOp("a/1", `"{\"n\":1}"`)), createIndex(decimalIndex("x", false, "/n"))
+	for _, spec := range []*trivetpb.IndexSpec{strictIndex("x", "/n"), decimalIndex("x", true, "/n")} {
+		old, s := storeAt(t, levelStrictBuilds-1), storeAt(t, levelStrictBuilds)
+		fine(t, old, 0, put, createIndex(spec))
+		require.Equal(t, trivetpb.SnapshotIndex_READY, info(old).State)
+
+		fine(t, s, 0, put, createIndex(spec))
+		require.Contains(t, info(restored(t, s)).Error, whyEncodedTwice)
+		fine(t, s, 0, lenient)
+		require.Equal(t, trivetpb.SnapshotIndex_READY, info(restored(t, s)).State)
+		refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, createIndex(spec))
+	}
+	old := storeAt(t, levelStrictBuilds-1)
+	fine(t, old, 0, opCommand(putOp("a/1", "text")), createIndex(strictIndex("x", "/n")))
+	refused(t, old, 0, trivetpb.Code_INDEX_CONFLICT, lenient)
+}
+
 func TestIndexReportListsDoublyJSONEncodedDocumentsFirst(t *testing.T) {
 	plain, withDefault := indexSpec("plain", "u/", true, "/e"), indexSpec("default", "u/", false, "/e")
 	withDefault.Fields[0].Default = `"none"`

@@ -76,6 +76,9 @@ func (v *View) failureText(x *index) string {
 		retry = "drop the index and create it again"
 	}
 	why := indexFailures[x.failure]
+	if item, _ := v.Get([]byte(x.cursor)); x.failure == trivetpb.Code_NOT_INDEXABLE && x.isEncodedTwice(item.Value) {
+		why = whyEncodedTwice
+	}
 	for _, q := range v.rest.quotas {
 		if x.failure == trivetpb.Code_QUOTA_EXCEEDED && q.Indexes && strings.HasPrefix(x.cursor, q.Prefix) {
 			why += fmt.Sprintf(" (the prefix %q holds %d of %d bytes without it)", q.Prefix, q.UsedBytes, q.LimitBytes)

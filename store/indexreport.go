@@ -103,14 +103,19 @@ func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], l
 // "encoded as JSON twice".
 const whyEncodedTwice = "the document was encoded as JSON twice: write the object, not a string that contains it"
 
+// isEncodedTwice reports whether a value is a JSON string that contains an object with one of the index's fields.
+func (x *index) isEncodedTwice(value []byte) bool {
+	inner := jsondoc.ObjectInString(value)
+	return inner != nil && x.hasFieldIn(inner)
+}
+
 // findEncodedTwice lists the documents that were encoded as JSON twice. It puts them first among the incomplete
-// documents, where the many that merely lack a field would otherwise hide them. A strict index rejects such a
-// document in a write, but not during its build.
+// documents, where the many that merely lack a field would otherwise hide them.
 func (r *IndexReport) findEncodedTwice(x *index, items iter.Seq[Item], limit int) {
 	var found []OmittedKey
 	var d jsondoc.Document
 	for item := range items {
-		if inner := jsondoc.ObjectInString(item.Value); inner == nil || !x.hasFieldIn(inner) {
+		if !x.isEncodedTwice(item.Value) {
 			continue
 		}
 		switch x.valuesOf(&d, d.Parse(item.Value)) {

@@ -22,7 +22,7 @@ import (
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
-const Level = 11
+const Level = 12
 
 // MinLevel is the lowest feature level at which this version serves requests. Every leader raises the state to
 // it with its term-start entry. Only the state machine knows the levels below it, because stored logs and
@@ -132,6 +132,12 @@ const (
 	// levelHandover is the first level at which a former owner's write does not use up its idempotency key
 	// (fencedOff), and at which no fingerprint covers an ownership guard.
 	levelHandover = 11
+
+	// levelStrictBuilds makes the build of a strict or unique index fail at a document that was encoded twice, and
+	// lets any definition replace an index whose build has failed.
+	levelStrictBuilds = 12
+	// levelTokenLimit makes the refusal of one token too many final, instead of retryable.
+	levelTokenLimit = 12
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that

@@ -24,7 +24,7 @@ func newCreate() *cobra.Command {
 		Short: "Create an index and wait until it is built",
 		Long: `Create an index on the JSON documents under a prefix, and wait until the existing
 ones are indexed. Writes continue during the build. Repeating the command with
-the same definition has no effect, except that it rebuilds a failed index.
+the same definition has no effect. Any definition replaces a failed index.
 
 FIELD is a JSON Pointer such as /address/city. TYPE is text (the default),
 text-fold (ignores the case of A to Z), decimal, boolean or time (RFC 3339).
@@ -119,7 +119,7 @@ func warnIfNothingMatches(ctx context.Context, stderr io.Writer, c *client.Clien
 }
 
 // warnOfEncodedTwice names up to three documents that were encoded as JSON twice, so that they are strings with
-// an object inside. An index build accepts them without seeing their fields, even for a unique index.
+// an object inside. A lenient index accepts them without seeing their fields.
 func warnOfEncodedTwice(ctx context.Context, stderr io.Writer, c *client.Client, info client.IndexInfo) {
 	hasDefault := slices.ContainsFunc(info.Fields, func(f client.IndexField) bool { return f.Default != nil })
 	if info.State != client.IndexReady || info.Documents+info.Skipped >= info.Total && !hasDefault {
