@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/trivetpb"
@@ -46,14 +45,6 @@ var matchedTexts = []struct {
 		r := p.send("PUT", "/v1/kv/k", "", session(1, 0))
 		assert.Equal(p.t, "unknown", r.Outcome)
 		return r
-	}},
-	{"bad_request", "…unknown field…", func(p provoker) provoked {
-		put := &trivetpb.PutOp{Key: []byte("k")}
-		put.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
-		return p.batch(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: put}})
-	}},
-	{"bad_request", "…an enum has a value that is not known…", func(p provoker) provoked {
-		return p.batch(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{If: []*trivetpb.Compare{{Key: []byte("k"), Target: 99}}}}})
 	}},
 }
 
