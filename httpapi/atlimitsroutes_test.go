@@ -262,7 +262,7 @@ func (m *limitsMember) generators() (all []generator) {
 
 	// Indexes.
 	const fields = `"fields":[{"field":"/a","type":"decimal"},{"field":"/b","type":"decimal"},{"field":"/c","type":"decimal"},{"field":"/d","type":"decimal"}]`
-	m.do("PUT", "/v1/indexes/docs", `{"prefix":"docs/",`+fields+`}`)
+	m.do("PUT", "/v1/indexes/docs", `{"prefix":"docs/","strict":false,`+fields+`}`)
 	m.putAll(manyEntries, "docs/%d", `{"a":1,"b":2,"c":3,"d":4}`, 0)
 	m.putAll(maxReportItems, "docs/invalid%d", "{", 0)
 	for i := range 62 {
