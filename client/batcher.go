@@ -91,7 +91,7 @@ func (br *batcher) do(ctx context.Context, a *call) *Error {
 	if br.c.cfg.OnCall != nil {
 		return br.doObserved(ctx, a)
 	}
-	return concealKeys(ctx, br.queueAndWait(ctx, a))
+	return br.queueAndWait(ctx, a)
 }
 
 func (br *batcher) queueAndWait(ctx context.Context, a *call) *Error {

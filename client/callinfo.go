@@ -39,7 +39,7 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	br.mu.Lock()
 	info.Queued = br.waiting
 	br.mu.Unlock()
-	e := concealKeys(ctx, br.queueAndWait(ctx, a))
+	e := br.queueAndWait(ctx, a)
 	info.Duration = time.Since(info.Start)
 	if past := a.past.Load(); past != nil {
 		info.FailedAttempts = past.attempts
@@ -47,7 +47,7 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	if e != nil {
 		info.Err = e
 	}
-	br.c.report(ctx, info)
+	br.c.cfg.OnCall(ctx, info)
 	return e
 }
 
@@ -57,7 +57,7 @@ func (c *Client) observe(ctx context.Context, r *request, start time.Time, err e
 		return
 	}
 	route := strings.SplitN(r.path, "/", 4)
-	c.report(ctx, CallInfo{
+	c.cfg.OnCall(ctx, CallInfo{
 		Op: r.method + " " + strings.Join(route[:min(len(route), 3)], "/"), Description: r.op,
 		Start: start, Duration: time.Since(start), FailedAttempts: r.failedAttempts, Err: err,
 	})

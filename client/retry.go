@@ -31,11 +31,6 @@ func (c *Client) do(ctx context.Context, r *request) (err error) {
 	if c.cfg.OnCall != nil {
 		defer func(ctx context.Context, start time.Time) { c.observe(ctx, r, start, err) }(ctx, time.Now())
 	}
-	defer func(ctx context.Context) {
-		if e, ok := err.(*Error); ok {
-			err = concealKeys(ctx, e)
-		}
-	}(ctx)
 	r.traceparent = c.traceparent(ctx)
 	begin := c.begin
 	switch {

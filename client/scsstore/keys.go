@@ -1,54 +1,80 @@
 package scsstore
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"maps"
 	"regexp"
 	"strings"
+	"sync"
+	"time"
 )
 
 const (
-	// The tokens of scs, hashed or not, are 32 bytes in unpadded URL-safe Base64.
-	scsTokenBytes = 43
+	// hashMark begins the name of a session's key. No cookie can contain a semicolon, so even a store that takes
+	// tokens for names cannot be given a listed name as a cookie.
+	hashMark = "sha256;"
 
-	// encodedMark begins the name of a token that is stored in hexadecimal.
-	encodedMark = "#hex:"
+	// listingLifetime is how long the results of AllCtx are remembered. It must exceed the duration of an Iterate.
+	listingLifetime = time.Hour
 )
 
-// nestedSession matches the keys that the stores for Express and Django write below a longer prefix.
-var nestedSession = regexp.MustCompile(`/[\w-]{32}(\.next)?$`)
+var hashedName = regexp.MustCompile(`^` + hashMark + `[0-9a-f]{64}$`)
 
-// key returns a token's key. A token comes from a cookie, so it is encoded if it could otherwise name a session of a
-// store whose prefix overlaps this one's.
+// key returns the key of a token's session.
 func (s *Store) key(token string) string {
-	key := s.prefix + token
-	ofOtherSCSStore := len(token) != scsTokenBytes && endsInSCSToken(key)
-	if ofOtherSCSStore || nestedSession.MatchString(token) || strings.Contains(token, encodedMark) {
-		return s.prefix + encodedMark + hex.EncodeToString([]byte(token))
-	}
-	return key
+	sum := sha256.Sum256([]byte(token))
+	return s.prefix + hashMark + hex.EncodeToString(sum[:])
 }
 
-// endsInSCSToken reports whether a key consists of some prefix and a token that scs could have generated. It rules out
-// hexadecimal text and UUIDs, which fewer than one in 2^63 of those tokens resemble.
-func endsInSCSToken(key string) bool {
-	if len(key) <= scsTokenBytes {
-		return false
+// keysForWrite returns the key and the old key for a token, or for a name that AllCtx has returned in place of one.
+// The old key is empty if there can be none.
+func (s *Store) keysForWrite(token string) (key, oldKey string, isName bool) {
+	token = s.listed.resolve(token)
+	if hashedName.MatchString(token) {
+		return s.prefix + token, "", true
 	}
-	tail := key[len(key)-scsTokenBytes:]
-	_, err := base64.RawURLEncoding.Strict().DecodeString(tail)
-	return err == nil && strings.Trim(tail, "0123456789abcdefABCDEF-") != ""
+	return s.key(token), s.oldKey(token), false
 }
 
-// token is the inverse of key. It reports false for a key of another store.
-func (s *Store) token(key string) (token string, ok bool) {
-	token = strings.TrimPrefix(key, s.prefix)
-	if encoded, found := strings.CutPrefix(token, encodedMark); found {
-		decoded, err := hex.DecodeString(encoded)
-		if err != nil {
-			return "", false
-		}
-		token = string(decoded)
+// listedName returns what AllCtx reports as the token of a key. It reports false for a key of another store.
+func (s *Store) listedName(key string) (name string, ok bool) {
+	if name = strings.TrimPrefix(key, s.prefix); hashedName.MatchString(name) {
+		return name, true
 	}
-	return token, s.key(token) == key
+	return s.oldToken(key)
+}
+
+// listings remembers the names that AllCtx has returned. With HashTokenInStore, scs hashes such a name before it
+// passes it back, so a Destroy within Iterate would otherwise end no session.
+type listings struct {
+	mu        sync.Mutex
+	bySCSHash map[string]listing
+}
+
+type listing struct {
+	name string
+	at   time.Time
+}
+
+func (l *listings) remember(sessions map[string][]byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	maps.DeleteFunc(l.bySCSHash, func(_ string, e listing) bool { return now.Sub(e.at) > listingLifetime })
+	for name := range sessions {
+		sum := sha256.Sum256([]byte(name))
+		l.bySCSHash[base64.RawURLEncoding.EncodeToString(sum[:])] = listing{name, now}
+	}
+}
+
+// resolve returns the listed name of which token is the hash, or else token itself.
+func (l *listings) resolve(token string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e, ok := l.bySCSHash[token]; ok {
+		return e.name
+	}
+	return token
 }

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"trivet/client"
-	"trivet/client/internal/secretkeys"
 )
 
 const (
@@ -22,13 +22,18 @@ const (
 type Store struct {
 	client *client.Client
 	prefix string
+	listed listings
+
+	nextMigration atomic.Pointer[time.Time]
 }
 
 // New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold only
 // sessions, and the client's token must be able to write it. Stores with different prefixes cannot reach each other's
 // sessions, even if one prefix begins with the other, as long as scs generates the tokens.
 func New(c *client.Client, prefix string) *Store {
-	return &Store{c, cmp.Or(prefix, "sessions/")}
+	s := &Store{client: c, prefix: cmp.Or(prefix, "sessions/"), listed: listings{bySCSHash: map[string]listing{}}}
+	s.nextMigration.Store(new(time.Now().Add(migrationInterval)))
+	return s
 }
 
 // FindCtx returns a session's data. A token that is unknown, expired, deleted or malformed is not found.
@@ -36,16 +41,32 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	if len(token) > maxTokenBytes { // the token comes from a cookie, so it can be anything
 		return nil, false, nil
 	}
-	ctx = secretkeys.Below(ctx, s.prefix)
-	item, err := s.client.Get(ctx, s.key(token))
-	if errors.Is(err, client.ErrNotFound) {
-		err = nil
+	s.migrateIfDue()
+	session, old, err := s.read(ctx, s.key(token), s.oldKey(token))
+	if !session.Found {
+		session = old
 	}
-	if err != nil || len(item.Value) == 0 {
+	if err != nil || !isLive(session) {
 		return nil, false, err
 	}
-	return item.Value, true, nil
+	return session.Item.Value, true, nil
 }
+
+// read returns both keys of a session at one revision. The old key may be empty.
+//
+// Only this read may name an old key that does not exist, because a write would put its token into the members' logs.
+func (s *Store) read(ctx context.Context, key, oldKey string) (session, old client.GetResult, err error) {
+	result, err := s.client.Txn().Then(client.OpGet(key), client.OpGet(cmp.Or(oldKey, key))).Commit(ctx)
+	if err != nil {
+		return session, old, err
+	}
+	if oldKey != "" {
+		old = *result.Results[1].Get
+	}
+	return *result.Results[0].Get, old, nil
+}
+
+func isLive(session client.GetResult) bool { return len(session.Item.Value) > 0 }
 
 // CommitCtx stores a session until expiry. It does nothing while the key holds the empty value that
 // [Store.DeleteCtx] leaves for an hour.
@@ -53,10 +74,32 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	if len(token) > maxTokenBytes || len(data) == 0 {
 		return errors.New("scsstore: a session needs data, and a token of at most 512 bytes")
 	}
-	ctx = secretkeys.Below(ctx, s.prefix)
-	key := s.key(token)
-	_, err := s.client.Txn().If(client.ValueOf(key).NotEqual([]byte{})).Then(client.OpPut(key, data, client.WithExpiresAt(expiry))).Commit(ctx)
-	return err
+	put := func(key string, conditions ...client.Compare) (bool, error) {
+		conditions = append(conditions, client.ValueOf(key).NotEqual([]byte{}))
+		result, err := s.client.Txn().If(conditions...).Then(client.OpPut(key, data, client.WithExpiresAt(expiry))).Commit(ctx)
+		return result.Succeeded, err
+	}
+	key, oldKey, isName := s.keysForWrite(token)
+	if done, err := put(key, client.Exists(key)); done || err != nil || isName {
+		return err
+	}
+	for {
+		session, old, err := s.read(ctx, key, oldKey)
+		if err != nil {
+			return err
+		}
+		if session.Found || !old.Found {
+			_, err = put(key)
+			return err
+		}
+		if !isLive(old) {
+			return nil
+		}
+		// The session keeps its old key until Migrate moves it, so that older instances still find it.
+		if done, err := put(oldKey, client.Exists(oldKey)); done || err != nil {
+			return err
+		}
+	}
 }
 
 // DeleteCtx ends a session by replacing its data with an empty value, which blocks later commits. If a quota
@@ -65,26 +108,37 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if token == "" || len(token) > maxTokenBytes { // scs also destroys sessions that it never stored
 		return nil
 	}
-	ctx = secretkeys.Below(ctx, s.prefix)
-	_, err := s.client.Put(ctx, s.key(token), nil, client.WithTTL(tombstoneTTL))
+	key, oldKey, _ := s.keysForWrite(token)
+	_, old, err := s.read(ctx, key, oldKey)
+	if err != nil {
+		return err
+	}
+	tombstones := []client.Op{client.OpPut(key, nil, client.WithTTL(tombstoneTTL))}
+	deletes := []client.Op{client.OpDelete(key)}
+	if old.Found {
+		tombstones = append(tombstones, client.OpPut(oldKey, nil, client.WithTTL(tombstoneTTL)))
+		deletes = append(deletes, client.OpDelete(oldKey))
+	}
+	_, err = s.client.Txn().Then(tombstones...).Commit(ctx)
 	if errors.Is(err, client.ErrQuota) {
-		_, err = s.client.Delete(ctx, s.key(token))
+		_, err = s.client.Txn().Then(deletes...).Commit(ctx)
 	}
 	return err
 }
 
-// AllCtx returns the data of all sessions by token. It reads them all into memory.
+// AllCtx reads the data of all sessions into memory. The store does not know the tokens of its hashed keys, so it
+// returns their names instead. CommitCtx and DeleteCtx accept such a name, but FindCtx does not, so it is no login.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
-	ctx = secretkeys.Below(ctx, s.prefix)
 	sessions := map[string][]byte{}
 	for item, err := range s.client.List(ctx, client.Prefix(s.prefix)) {
 		if err != nil {
 			return nil, err
 		}
-		if token, ok := s.token(item.Key); ok && len(item.Value) > 0 {
-			sessions[token] = item.Value
+		if name, ok := s.listedName(item.Key); ok && len(item.Value) > 0 {
+			sessions[name] = item.Value
 		}
 	}
+	s.listed.remember(sessions)
 	return sessions, nil
 }
 

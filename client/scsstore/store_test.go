@@ -2,6 +2,9 @@ package scsstore_test
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +36,53 @@ func find(t *testing.T, s *scsstore.Store, token string) string {
 	return string(data)
 }
 
+// name returns the stored name of a token's session.
+func name(token string) string { return fmt.Sprintf("sha256;%x", sha256.Sum256([]byte(token))) }
+
+func TestNoListedKeyIsALogin(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, outer *scsstore.Store) {
+		inner := scsstore.New(cluster.Client(), "sessions/forum/")
+		for _, s := range []*scsstore.Store{outer, inner} {
+			require.NoError(t, s.Commit("secret", []byte("ann"), time.Now().Add(time.Hour)))
+		}
+		keys := storedKeys(t, cluster.Client())
+		require.Equal(t, []string{"sessions/forum/" + name("secret"), "sessions/" + name("secret")}, keys)
+		for _, key := range keys {
+			for i := range key {
+				require.Empty(t, find(t, outer, key[i:])+find(t, inner, key[i:]), key[i:])
+			}
+		}
+	})
+}
+
+func TestIterateCanChangeAndEndSessions(t *testing.T) {
+	for option, pass := range map[string]func(string) string{
+		"default": func(token string) string { return token },
+		"HashTokenInStore": func(token string) string {
+			sum := sha256.Sum256([]byte(token))
+			return base64.RawURLEncoding.EncodeToString(sum[:])
+		},
+	} {
+		withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+			expiry := time.Now().Add(time.Hour)
+			require.NoError(t, s.Commit(pass("new"), []byte("ann"), expiry))
+			putOld(t, cluster.Client(), pass("old"), "ann", expiry)
+			all, err := s.All()
+			require.NoError(t, err)
+			for listed := range all {
+				require.NoError(t, s.Commit(pass(listed), []byte("changed"), expiry))
+			}
+			require.Empty(t, find(t, s, pass(name(pass("new")))), option)
+			require.Equal(t, "changedchanged", find(t, s, pass("new"))+find(t, s, pass("old")), option)
+			require.NoError(t, s.Migrate(t.Context()))
+			for listed := range all {
+				require.NoError(t, s.Delete(pass(listed)))
+			}
+			require.Empty(t, find(t, s, pass("new"))+find(t, s, pass("old")), option)
+		})
+	}
+}
+
 func TestASessionEndsAtItsExpiry(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
 		require.NoError(t, s.Commit("a", []byte("first"), time.Now().Add(time.Hour)))
@@ -57,7 +107,7 @@ func TestCommitDoesNotRecreateADeletedSession(t *testing.T) {
 		require.Empty(t, find(t, s, "a"))
 		all, err := s.All()
 		require.NoError(t, err)
-		require.Equal(t, map[string][]byte{"b": []byte("ann")}, all)
+		require.Equal(t, map[string][]byte{name("b"): []byte("ann")}, all)
 	})
 }
 
@@ -90,7 +140,7 @@ func TestStoresWithOverlappingPrefixesCannotReachEachOthersSessions(t *testing.T
 			for s, data := range map[*scsstore.Store]string{outer: "outer", inner: "inner"} {
 				all, err := s.All()
 				require.NoError(t, err)
-				require.Equal(t, map[string][]byte{token: []byte(data)}, all, extension)
+				require.Equal(t, map[string][]byte{name(token): []byte(data)}, all, extension)
 			}
 		}
 	})
@@ -119,8 +169,8 @@ func TestTokensOfOtherShapesAreStoredAndListed(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
 		want := map[string][]byte{}
 		for _, token := range []string{"a/b", "#hex:612f62", "a/" + strings.Repeat("w", 43), strings.Repeat("x", 512)} {
-			want[token] = []byte(token)
-			require.NoError(t, s.Commit(token, want[token], time.Now().Add(time.Hour)))
+			want[name(token)] = []byte(token)
+			require.NoError(t, s.Commit(token, []byte(token), time.Now().Add(time.Hour)))
 			require.Equal(t, token, find(t, s, token))
 		}
 		all, err := s.All()

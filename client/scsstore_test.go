@@ -63,8 +63,6 @@ func TestNoErrorOrHookOfTheSessionStoreHasAToken(t *testing.T) {
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	checkAll(canceled, admin, context.Canceled)
-	_, err = admin.Get(canceled, "carts/7")
-	require.ErrorContains(t, err, "carts/7", "other calls still name their keys")
 
 	require.NoError(t, r.members[0].api.Close())
 	outage, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)

@@ -1,0 +1,78 @@
+package scsstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"time"
+
+	"trivet/client"
+)
+
+// migrationInterval is the time before a store's first migration, and between later ones. Until the first, a rolling
+// deployment can still have instances that find sessions only under their old keys.
+const migrationInterval = 30 * time.Minute
+
+// Migrate moves the sessions that releases before 0.10 stored, whose keys contain their tokens, to hashed keys. It is
+// safe while the sessions are in use, and can be repeated after an error. Instances of those releases cannot find a
+// session that has moved.
+//
+// A store that is in use calls Migrate in the background every 30 minutes.
+func (s *Store) Migrate(ctx context.Context) error {
+	// The two ranges leave out the hashed keys. The character after the semicolon is <.
+	for _, bounds := range [][2]string{{"", hashMark}, {"sha256<", "\xff"}} {
+		start, end := s.prefix+bounds[0], s.prefix+bounds[1]
+		// With After, the listing can outlast the history.
+		for item, err := range s.client.List(ctx, client.Between(start, end), client.After(start), client.KeysOnly()) {
+			if err != nil {
+				return err
+			}
+			if token, ok := s.oldToken(item.Key); ok {
+				if err := s.move(ctx, token); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// migrateIfDue starts a migration, which ends by the time of the next one, or when the client is closed.
+func (s *Store) migrateIfDue() {
+	due := s.nextMigration.Load()
+	if time.Now().Before(*due) || !s.nextMigration.CompareAndSwap(due, new(time.Now().Add(migrationInterval))) {
+		return
+	}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), migrationInterval)
+		defer cancel()
+		if err := s.Migrate(ctx); err != nil && !errors.Is(err, client.ErrClosed) {
+			slog.Warn("scsstore: some sessions have not moved to hashed keys, and will be tried again", "prefix", s.prefix, "error", err)
+		}
+	}()
+}
+
+// move gives a session its hashed key, and keeps its data and its expiry time.
+func (s *Store) move(ctx context.Context, token string) error {
+	for {
+		_, old, err := s.read(ctx, s.key(token), s.oldKey(token))
+		// The stores for Express and Django have the same default prefix. They write JSON, under shorter IDs.
+		foreign := len(token) != scsTokenBytes && json.Valid(old.Item.Value)
+		if err != nil || !isLive(old) || foreign || old.Item.Lease == 0 {
+			return err
+		}
+		lease, err := s.client.LeaseInfo(ctx, old.Item.Lease)
+		if errors.Is(err, client.ErrLeaseNotFound) {
+			continue
+		}
+		if err != nil || lease.ExpiresAt.IsZero() { // every session has a fixed expiry time
+			return err
+		}
+		put := s.client.Txn().If(client.Absent(s.key(token))).Then(client.OpPut(s.key(token), old.Item.Value, client.WithExpiresAt(lease.ExpiresAt)))
+		result, err := s.client.Txn().If(client.Unchanged(old.Item)).Then(client.OpTxn(put), client.OpDelete(old.Item.Key)).Commit(ctx)
+		if err != nil || result.Succeeded {
+			return err
+		}
+	}
+}

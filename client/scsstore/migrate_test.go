@@ -1,0 +1,99 @@
+package scsstore_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"trivet/client"
+	"trivet/client/scsstore"
+	"trivet/internal/longtest"
+	"trivet/trivettest"
+)
+
+// putOld stores a session as release 0.9 does. tools/fixtures has sessions that the releases themselves stored.
+func putOld(t *testing.T, c *client.Client, token, data string, expiry time.Time) {
+	t.Helper()
+	_, err := c.Put(t.Context(), "sessions/"+token, []byte(data), client.WithExpiresAt(expiry))
+	require.NoError(t, err)
+}
+
+func storedKeys(t *testing.T, c *client.Client) (keys []string) {
+	t.Helper()
+	for item, err := range c.List(t.Context(), client.Prefix("sessions/")) {
+		require.NoError(t, err)
+		keys = append(keys, item.Key)
+	}
+	return keys
+}
+
+func TestOldSessionsAreSharedDuringADeploymentAndThenMoveEvenIfUnused(t *testing.T) {
+	longtest.Skip(t)
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		c, expiry := cluster.Client(), time.Now().Add(40*time.Minute)
+		for _, token := range []string{"active", "unused", "ended"} {
+			putOld(t, c, token, "ann", expiry)
+		}
+		require.Equal(t, "ann", find(t, s, "active"))
+		require.NoError(t, s.Commit("active", []byte("changed"), expiry))
+		require.NoError(t, s.Delete("ended"))
+		synctest.Wait()
+		for token, want := range map[string]string{"active": "changed", "ended": ""} {
+			item, err := c.Get(t.Context(), "sessions/"+token)
+			require.NoError(t, err)
+			require.Equal(t, want, string(item.Value), "what an older instance reads")
+		}
+
+		time.Sleep(31 * time.Minute)
+		require.Equal(t, "changed", find(t, s, "active"))
+		time.Sleep(time.Minute)
+		want := []string{"sessions/ended", "sessions/" + name("ended"), "sessions/" + name("active"), "sessions/" + name("unused")}
+		require.ElementsMatch(t, want, storedKeys(t, c))
+		require.Equal(t, "changedann", find(t, s, "active")+find(t, s, "unused")+find(t, s, "ended"))
+		time.Sleep(9 * time.Minute)
+		require.Empty(t, find(t, s, "active")+find(t, s, "unused"), "a move keeps the expiry time")
+	})
+}
+
+func TestAMigrationUndoesNoConcurrentSaveOrLogout(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		expiry := time.Now().Add(time.Hour)
+		for i := range 60 {
+			token, want := fmt.Sprint("token", i), ""
+			putOld(t, cluster.Client(), token, "first", expiry)
+			var group errgroup.Group
+			group.Go(func() error { return s.Migrate(t.Context()) })
+			group.Go(func() error {
+				for range i % 5 { // these reads vary the step of the migration that the write meets
+					if _, found, err := s.Find(token); !found {
+						return fmt.Errorf("the session is missing: %v", err)
+					}
+				}
+				if i%2 == 0 {
+					return s.Delete(token)
+				}
+				want = "second"
+				return s.Commit(token, []byte(want), expiry)
+			})
+			require.NoError(t, group.Wait())
+			require.Equal(t, want, find(t, s, token))
+		}
+	})
+}
+
+func TestAMigrationLeavesTheKeysOfOtherStoresAlone(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		c, expiry := cluster.Client(), time.Now().Add(time.Hour)
+		putOld(t, c, strings.Repeat("e", 32), `{"data":"of Express"}`, expiry)
+		putOld(t, c, "forum/"+strings.Repeat("w", 43), "of scs", expiry)
+		putOld(t, c, "forum/"+name("a"), "of scs", expiry)
+		before := storedKeys(t, c)
+		require.NoError(t, s.Migrate(t.Context()))
+		require.Equal(t, before, storedKeys(t, c))
+	})
+}
