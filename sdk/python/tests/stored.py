@@ -28,6 +28,10 @@ else:
     assert cache.incr("count") == 42
     key = cache.get("session")
     assert SessionStore(key)["cart"] == ["mug"]
+    SessionStore.clear_expired()
+    with trivet.Client() as client:
+        assert key not in repr(list(client.list("sessions/"))), "the cookie is still a key"
+    assert SessionStore(key)["cart"] == ["mug"]
     SessionStore().delete_all_of("7")
     assert not SessionStore().exists(key), "the session has survived a logout everywhere"
 

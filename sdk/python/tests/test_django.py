@@ -23,7 +23,7 @@ from django.test import override_settings
 
 from tests.test_recovery import until
 from trivet import CallInfo, Client, TrivetError
-from trivet.django import _clients, _cull, _entries
+from trivet.django import _clients, _cull, _entries, _session_keys
 from trivet.django._pattern import Pattern
 from trivet.django.cache import LockError, LockNotOwnedError, TrivetCache
 from trivet.django.sessions import SessionStore
@@ -75,6 +75,11 @@ class BackendTest(unittest.TestCase):
         items = [self.client.get(item.key) for item in self.client.list(self.prefix)]
         return [item.remaining and round(item.remaining / 3600) for item in items]
 
+    def have_fixed_ends(self) -> list[bool]:
+        """Reports for each key whether it has an expiry time that no outage or restore postpones."""
+        items = self.client.request("GET", "/v1/kv", query={"prefix": self.prefix})["items"]
+        return ["expires_at" in self.client.request("GET", f"/v1/leases/{item['lease']}") for item in items]
+
 
 class CacheTest(BackendTest):
     def setUp(self) -> None:
@@ -108,6 +113,20 @@ class CacheTest(BackendTest):
         self.cache.set("k", 1)
         self.cache.set("k", 2, -1)
         self.assertEqual(self.cache.get_or_set("k", lambda: 3), 3)
+
+    def test_no_outage_postpones_a_timeout(self) -> None:
+        self.cache.set_many({"counted": 1, "set": 1})
+        self.cache.incr("counted")
+        self.cache.add("added", 1)
+        self.cache.set("touched", "text", None)
+        self.cache.touch("touched")
+        self.assertEqual(self.have_fixed_ends(), [True] * 4)
+
+    def test_a_touch_undoes_no_concurrent_write(self) -> None:
+        self.cache.set("n", 0)
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(lambda n: (self.cache.incr if n % 2 else self.cache.touch)("n"), range(40)))
+        self.assertEqual(self.cache.get("n"), 20)
 
     def test_counts_exactly_and_keeps_the_timeout(self) -> None:
         self.assertRaises(ValueError, self.cache.incr, "n")
@@ -422,6 +441,91 @@ class SessionTest(BackendTest):
         self.assertEqual([call.op for call in self.calls], ["txn", "get"])
         self.assertRaises(CreateError, self.open(key).save, must_create=True)
 
+    def old_login(self, user: str) -> str:
+        """Stores a session as release 0.9 does. stored.py reads sessions that the releases themselves stored."""
+        key = self.login(user).session_key
+        hashed = self.prefix + _session_keys.hashed_name(key)
+        self.client.put(self.prefix + key, self.client.get(hashed).value, ttl=7200)
+        self.client.delete(hashed)
+        return key
+
+    def test_nothing_in_the_store_is_a_login(self) -> None:
+        session = self.open()
+        session.update({"cart": "mug"})
+        session.save()
+        session.cycle_key()
+        items = list(self.client.list(self.prefix))
+        self.assertNotIn(session.session_key, repr(items))
+        for text in (text for item in items for text in (item.key, str(item.value))):
+            self.assertFalse(any(session.exists(text[start:]) for start in range(len(text))))
+        self.assertEqual(self.have_fixed_ends(), [True, True])
+
+    def test_an_old_session_is_shared_with_older_instances_and_can_be_ended(self) -> None:
+        self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
+        saved, flushed, cycled, everywhere = sessions = [self.open(self.old_login(user)) for user in "1234"]
+        keys = [session.session_key for session in sessions]
+        saved.update({"cart": "mug"})
+        saved.save()
+        flushed.flush()
+        cycled.cycle_key()
+        everywhere.delete_all_of(4)
+        self.assertEqual(saved.decode(self.client.get(self.prefix + keys[0]).value["data"])["cart"], "mug")
+        self.assertEqual([saved.exists(key) for key in keys], [True, False, False, False])
+        self.assertEqual(self.open(cycled.session_key).get("_auth_user_id"), "3")
+        self.assertRaises(CreateError, self.open(keys[0]).save, must_create=True)
+
+    def test_unused_old_sessions_move_by_themselves_and_other_data_stays(self) -> None:
+        keys = [self.old_login("7") for _ in range(5)]
+        others = {"e" * 32: {"data": '{"cookie":{}}'}, "shop/" + "d" * 32: {"data": "signed"}, "other-value": b"x"}
+        for name, value in others.items():
+            self.client.put(self.prefix + name, value, ttl=7200)
+        _session_keys._next_migrations[self.prefix] = 0
+        with mock.patch.object(_session_keys, "_LISTED_AT_ONCE", 2):
+            self.open().exists("another-visitor")
+            until(lambda: not any(self.client.get_many(self.prefix + key for key in keys)))
+        self.assertEqual([self.open(key).get("_auth_user_id") for key in keys], ["7"] * 5)
+        self.assertTrue(all(self.client.get_many(self.prefix + name for name in others)))
+        self.assertEqual((self.remaining(), sum(self.have_fixed_ends())), ([2] * 8, 5))
+
+    def test_a_migration_between_any_two_requests_undoes_no_save_or_logout(self) -> None:
+        def after_call(_: CallInfo) -> None:
+            if steps and steps.pop():
+                interruption()
+
+        def save() -> None:
+            session = SessionStore(key)
+            session["cart"] = "mug"
+            session.save()
+
+        steps: list[bool] = []
+        migrate, logout = SessionStore.clear_expired, lambda: SessionStore().delete(key)
+        self.close_clients()
+        with override_settings(TRIVET={"timeout": 60, "on_call": after_call}):
+            for write, expected in ((save, {"_auth_user_id": "7", "cart": "mug"}), (logout, {})):
+                for first, interruption in ((write, migrate), (migrate, write)):
+                    for calls in range(4):
+                        key = self.old_login("7")
+                        steps[:] = [True] + [False] * calls
+                        first()
+                        if steps:
+                            steps.clear()
+                            interruption()
+                        self.assertEqual(self.open(key).load(), expected)
+                        self.assertIsNone(self.client.get(self.prefix + key))
+            self.close_clients()
+
+    def test_a_logout_everywhere_ignores_other_values_and_fails_for_logins_that_it_cannot_find(self) -> None:
+        self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
+        self.client.put(self.prefix + "text", b"not JSON")
+        self.client.put(self.prefix + "number", {"owner": 7})
+        session = self.open()
+        session.update({"account": {"id": 7}})
+        session.save()
+        self.assertRaisesRegex(LookupError, "django.contrib.auth", session.delete_all_of, 7)
+        session.delete_all_of(8)
+        self.login("9")
+        session.delete_all_of(7)
+
     def test_ends_with_its_cookie(self) -> None:
         session = self.login("7")
         for expiry, hours in ((None, [14 * 24]), (3600, [1]), (timedelta(hours=2), [2]), (0, [14 * 24]), (-1, [])):
@@ -504,11 +608,10 @@ class SessionTest(BackendTest):
         key = session.session_key
         grant = {"name": "elsewhere", "rules": [{"keys": "elsewhere/", "right": "write"}]}
         token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
-        cache = self.wrap(TrivetCache("", {}))
         for code, options in (("permission_denied", {"token": token}), ("unavailable", {"timeout": 1e-9})):
             self.close_clients()
             with override_settings(TRIVET={**settings.TRIVET, **options}):
-                check(code, session.load, session.save, session.cycle_key, session.delete, lambda: cache.get(key))
+                check(code, session.load, session.save, session.cycle_key, session.delete)
                 self.close_clients()
         session.update({"cart": random.randbytes(2**20).hex()})
         check("too_large", session.save, session.cycle_key)

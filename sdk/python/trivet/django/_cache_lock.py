@@ -8,7 +8,7 @@ import time
 from types import SimpleNamespace
 
 from .._runtime import run
-from ._clients import Operation, expiring, missing
+from ._clients import Operation, missing, with_ttl
 from ._entries import Entries
 
 
@@ -54,7 +54,8 @@ class CacheLock:
         blocking_timeout = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         deadline = math.inf if blocking_timeout is None else time.monotonic() + blocking_timeout
         token = json.dumps(secrets.token_hex(16))
-        while not run(self._entries.put({self._key: token.encode()}, self.timeout, only_if=[missing(self._key)])):
+        values = {self._key: token.encode()}
+        while not run(self._entries.put(values, self.timeout, only_if=[missing(self._key)], timed=with_ttl)):
             if not blocking or time.monotonic() + sleep > deadline:
                 return False
             time.sleep(sleep)
@@ -78,7 +79,7 @@ class CacheLock:
         if self.timeout is None:
             raise LockError("a lock without a timeout cannot be extended")
         left = 0 if replace_ttl else run(self._entries.remaining(self._key))
-        self._apply_if_owned(expiring({"op": "touch", "key": self._key}, left + additional_time))
+        self._apply_if_owned(with_ttl({"op": "touch", "key": self._key}, left + additional_time))
         return True
 
     def reacquire(self) -> bool:

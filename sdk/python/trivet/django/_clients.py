@@ -4,6 +4,7 @@ Django creates a backend for each thread or request, which must not cost a conne
 """
 
 import os
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from django.conf import settings
@@ -44,9 +45,7 @@ def _create(kind: type[Calls], endpoints: str) -> Calls:
         options = {name: options[name] for name in options.keys() & {"timeout", "on_call", "traceparent"}}
     if endpoints:
         options["endpoints"] = endpoints
-    client = kind(**options)
-    client._api.secret_keys = True  # the cache holds session IDs too, with Django's engines cache and cached_db
-    return client
+    return kind(**options)
 
 
 def discard(endpoint: str) -> None:
@@ -91,10 +90,22 @@ def missing(key: str) -> Operation:
     return {"key": key, "target": "version", "op": "==", "number": 0}
 
 
-def expiring(op: Operation, seconds: float | None) -> Operation:
-    """Gives a put or a touch its TTL. What expires at once is deleted instead."""
+def unchanged(key: str, mod_revision: int) -> Operation:
+    return {"key": key, "target": "mod_revision", "op": "==", "number": mod_revision}
+
+
+def expiring(put: Operation, seconds: float | None) -> Operation:
+    """Gives a put a fixed expiry time, which no outage or restore postpones. What expires at once is deleted instead."""
     if seconds is None:
-        return op
+        return put
     if seconds > 0:
-        return {**op, "ttl": duration(min(seconds, LONGEST_TTL))}
-    return {"op": "delete", "key": op["key"]}
+        end = datetime.now(timezone.utc) + timedelta(seconds=min(seconds, LONGEST_TTL))
+        return {**put, "expires_at": end.isoformat(timespec="milliseconds")}
+    return {"op": "delete", "key": put["key"]}
+
+
+def with_ttl(op: Operation, seconds: float | None) -> Operation:
+    """Gives a lock's put or touch a TTL, which neither an outage nor a wrong clock can end early."""
+    if seconds is None or seconds <= 0:
+        return expiring(op, seconds)
+    return {**op, "ttl": duration(min(seconds, LONGEST_TTL))}

@@ -11,9 +11,10 @@ from typing import Any
 from .._api import Parameters
 from .._calls import MAX_OPERATIONS, Calls
 from .._errors import TrivetError
+from .._json import encode
 from .._runtime import TICK, T
 from .._values import key_of
-from ._clients import Operation, exists, expiring, missing, read
+from ._clients import Operation, exists, expiring, missing, read, unchanged
 from ._cull import SESSION_NAME, Cull, charged_bytes, is_prefix_full
 
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
@@ -55,12 +56,18 @@ class Entries:
         items = await self.trivet.get_many(keys.values())
         return {name: _loads(item.value) for name, item in zip(keys, items, strict=True) if item}
 
-    async def put(self, values: Mapping[str, bytes], timeout: float | None, only_if: Sequence[Operation] = ()) -> bool:
+    async def put(
+        self,
+        values: Mapping[str, bytes],
+        timeout: float | None,
+        only_if: Sequence[Operation] = (),
+        timed: Callable[[Operation, float | None], Operation] = expiring,
+    ) -> bool:
         """Reports whether the comparisons held. It raises if the values do not fit, even after a cull."""
         if sum(map(len, values.values())) > _MAX_REQUEST_BYTES:  # the refusal of a huge request could be lost
             raise TrivetError({"code": "too_large", "detail": "the value exceeds the cluster's limit"})
         puts = [
-            expiring({"op": "put", "key": key, "value64": b64encode(value).decode()}, timeout)
+            timed({"op": "put", "key": key, "value64": b64encode(value).decode()}, timeout)
             for key, value in values.items()
         ]
         result = await self._with_room(values, lambda: self.trivet.txn(if_=only_if, then=puts))
@@ -97,16 +104,18 @@ class Entries:
         return dropped
 
     async def touch(self, key: str, timeout: float | None) -> bool:
-        if timeout is not None:
-            result = await self.trivet.txn(if_=[exists(key)], then=[expiring({"op": "touch", "key": key}, timeout)])
-            return result.succeeded
-        while item := await self.trivet.get(key):  # only a put removes a TTL
-            try:
-                await self.trivet.put(key, item.value, if_revision=item.mod_revision)
+        """Only a put changes an expiry time. Its condition keeps it from undoing a concurrent write or delete."""
+        deadline = monotonic() + self.trivet._api.timeout(None)
+        item = await self.trivet.get(key)
+        while item:
+            stored = item.value if isinstance(item.value, bytes) else encode(item.value)
+            if await self.put({key: stored}, timeout, only_if=[unchanged(key, item.mod_revision)]):
                 return True
-            except TrivetError as error:
-                if error.code != "precondition_failed":
-                    raise
+            if monotonic() > deadline:
+                raise TrivetError({"code": "unavailable", "detail": "the entry changes too often to be touched"})
+            item = await self.trivet.get(key)
+            if item and timeout and item.remaining and abs(item.remaining - timeout) < min(1, timeout / 20):
+                return True  # a concurrent call has set the same timeout, as is usual for a busy counter
         return False
 
     async def remaining(self, key: str) -> float:

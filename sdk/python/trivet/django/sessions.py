@@ -1,7 +1,7 @@
 """The session engine `trivet.django.sessions`.
 
-Its keys are below the setting `TRIVET_SESSION_PREFIX`, which is `sessions/` by default. They contain session IDs, so
-they appear in no URL and in no error.
+Its keys are below the setting `TRIVET_SESSION_PREFIX`, which is `sessions/` by default. They contain hashes of the
+session IDs, so nothing in the cluster works as a cookie.
 """
 
 import hashlib
@@ -13,17 +13,15 @@ from django.contrib.sessions.backends.base import VALID_KEY_CHARS, CreateError, 
 from django.utils.crypto import get_random_string
 
 from .._calls import Calls
-from .._conceal import conceal_keys
-from .._errors import TrivetError
 from .._runtime import run
 from ._clients import Operation, async_client, blocking_client, checked_prefix, exists, expiring, missing, read
+from ._session_keys import SESSION_ID, hashed_name, migrate, migrate_if_due, names, signed_data
 
 __all__ = ["SessionStore"]
 
-_SESSION_KEY = re.compile("[0-9A-Za-z_-]{8,256}")
 _USER = "_auth_user_id"  # django.contrib.auth.SESSION_KEY; that package need not be installed
 _DELETED_AT_ONCE = 100
-# For this long after a login, the old key with this suffix names the new key. No session key contains a dot.
+# For this long after a login, the previous key with this suffix holds the name of the new key.
 _SUCCESSOR_SUFFIX = ".next"
 _SUCCESSOR_SECONDS = 60
 
@@ -37,10 +35,26 @@ def _owner(user_id: object) -> str | None:
     return None if user_id is None else hashlib.sha256(str(user_id).encode(errors="surrogatepass")).hexdigest()
 
 
-async def _get(trivet: Calls, name: str) -> Any:
-    """Returns a document below the prefix, or None."""
-    response = await read(trivet, [{"op": "get", "key": _prefix() + name}], label="get")
-    return response["results"][0].get("json")
+async def _get(trivet: Calls, *candidates: str) -> Any:
+    """Returns the first of these documents below the prefix that exists, or None."""
+    response = await read(trivet, [{"op": "get", "key": _prefix() + name} for name in candidates], label="get")
+    return next((result["json"] for result in response["results"] if "json" in result), None)
+
+
+def _keys_to_try(session_key: str) -> list[str]:
+    """Returns the keys at which a write looks for a session, in order.
+
+    The old key follows a failed attempt, so that no write puts the ID of a hashed session into the members' logs. A
+    session that has an old key keeps it, so that older instances find it. It can move between two attempts.
+    """
+    key = _prefix() + hashed_name(session_key)
+    return [key, _prefix() + session_key, key]
+
+
+def _mentions(value: object, text: str) -> bool:
+    if isinstance(value, dict):
+        value = list(value.values())
+    return any(_mentions(part, text) for part in value) if isinstance(value, list) else str(value) == text
 
 
 class SessionStore(SessionBase):
@@ -93,7 +107,8 @@ class SessionStore(SessionBase):
     def delete_all_of(cls, user_id: object) -> None:
         """Logs a user out everywhere, given its primary key.
 
-        The first call creates an index that is named for the prefix, such as `sessions`.
+        The first call creates an index that is named for the prefix, such as `sessions`. It raises `LookupError`
+        if the ID is in a session, but no session has a login of `django.contrib.auth`.
         """
         run(cls._delete_all_of(blocking_client(), user_id))
 
@@ -103,18 +118,25 @@ class SessionStore(SessionBase):
 
     @classmethod
     def clear_expired(cls) -> None:
-        """The cluster does that itself."""
+        """Moves the sessions of releases before 0.10 to hashed keys. The cluster itself deletes expired sessions.
+
+        `manage.py clearsessions` calls this. A process that serves sessions also moves them, every 30 minutes.
+        """
+        run(migrate(blocking_client(), _prefix()))
+
+    @classmethod
+    async def aclear_expired(cls) -> None:
+        await migrate(async_client(), _prefix())
 
     def _validate_session_key(self, key: object) -> bool:
         """A cookie can hold anything, and an invalid key is no session."""
-        return isinstance(key, str) and bool(_SESSION_KEY.fullmatch(key))
+        return isinstance(key, str) and bool(SESSION_ID.fullmatch(key))
 
     async def _read(self, trivet: Calls, session_key: str | None) -> str | None:
         if not self._validate_session_key(session_key):
             return None
-        document = await _get(trivet, str(session_key))
-        data = document.get("data") if isinstance(document, dict) else None
-        return data if isinstance(data, str) else None
+        migrate_if_due(_prefix())
+        return signed_data(await _get(trivet, hashed_name(str(session_key)), str(session_key)))
 
     async def _load(self, trivet: Calls) -> dict[str, Any]:
         if (data := await self._read(trivet, self._session_key)) is None:
@@ -129,31 +151,35 @@ class SessionStore(SessionBase):
         data: dict[str, Any] = self._get_session(no_load=True)
         return data
 
-    def _put(self, session_key: str, data: dict[str, Any]) -> Operation:
+    def _put(self, key: str, data: dict[str, Any]) -> Operation:
         document = {"owner": _owner(data.get(_USER)), "data": self.encode(data)}
         seconds = self.get_expiry_age(expiry=data.get("_session_expiry"))
-        return expiring({"op": "put", "key": _prefix() + session_key, "json": document}, seconds)
+        return expiring({"op": "put", "key": key, "json": document}, seconds)
 
     async def _create(self, trivet: Calls) -> None:
         """The write itself finds a key that is taken, so there is no read before it."""
-        while True:
-            self._session_key = get_random_string(32, VALID_KEY_CHARS)
-            try:
-                await self._save(trivet, must_create=True)
-            except CreateError:
-                continue
-            self.modified = True
-            return
+        data = await self._data(trivet, no_load=True)
+        while not await self._insert(trivet, session_key := get_random_string(32, VALID_KEY_CHARS), data):
+            pass
+        self._session_key = session_key
+        self.modified = True
+
+    async def _insert(self, trivet: Calls, session_key: str, data: dict[str, Any]) -> bool:
+        key = _prefix() + hashed_name(session_key)
+        return (await trivet.txn(if_=[missing(key)], then=[self._put(key, data)])).succeeded
 
     async def _save(self, trivet: Calls, must_create: bool) -> None:
         data = await self._data(trivet, no_load=must_create)
-        if self._session_key is None:
+        if (session_key := self._session_key) is None:
             return await self._create(trivet)
-        key = _prefix() + self._session_key
-        condition = missing(key) if must_create else exists(key)
-        result = await trivet.txn(if_=[condition], then=[self._put(self._session_key, data)])
-        if not result.succeeded:
-            raise CreateError if must_create else UpdateError
+        if must_create:
+            if await _get(trivet, session_key) is not None or not await self._insert(trivet, session_key, data):
+                raise CreateError
+            return
+        for key in _keys_to_try(session_key):
+            if (await trivet.txn(if_=[exists(key)], then=[self._put(key, data)])).succeeded:
+                return
+        raise UpdateError
 
     async def _cycle_key(self, trivet: Calls) -> None:
         """Django's own version would copy a session that has ended since it was loaded, and so undo a logout.
@@ -164,46 +190,61 @@ class SessionStore(SessionBase):
         if self._session_key is not None:
             if await self._move(trivet, self._session_key, data):
                 return
-            successor = await _get(trivet, self._session_key + _SUCCESSOR_SUFFIX)
-            if await self._read(trivet, successor) is None:
+            successor = await _get(trivet, hashed_name(self._session_key) + _SUCCESSOR_SUFFIX)
+            if not isinstance(successor, str) or await _get(trivet, successor) is None:
                 data.clear()
         await self._create(trivet)
 
     async def _move(self, trivet: Calls, session_key: str, data: dict[str, Any]) -> bool:
         """Gives the session a new key, and reports whether it still existed."""
-        old_key = _prefix() + session_key
         successor = get_random_string(32, VALID_KEY_CHARS)
-        ops: list[Operation] = [self._put(successor, data), {"op": "delete", "key": old_key}]
+        ops = [self._put(_prefix() + hashed_name(successor), data)]
         if data and _USER not in data:
-            note: Operation = {"op": "put", "key": old_key + _SUCCESSOR_SUFFIX, "json": successor}
-            ops.append(expiring(note, _SUCCESSOR_SECONDS))
-        result = await trivet.txn(if_=[exists(old_key)], then=ops)
-        if result.succeeded:
-            self._session_key = successor
-            self.modified = True
-        return result.succeeded
+            note_key = _prefix() + hashed_name(session_key) + _SUCCESSOR_SUFFIX
+            ops.append(expiring({"op": "put", "key": note_key, "json": hashed_name(successor)}, _SUCCESSOR_SECONDS))
+        for key in _keys_to_try(session_key):
+            if (await trivet.txn(if_=[exists(key)], then=[*ops, {"op": "delete", "key": key}])).succeeded:
+                self._session_key = successor
+                self.modified = True
+                return True
+        return False
 
     async def _delete(self, trivet: Calls, session_key: str | None) -> None:
         if session_key is None:
             session_key = self._session_key
-        if self._validate_session_key(session_key):
-            delete = {"op": "delete", "key": f"{_prefix()}{session_key}"}
-            await trivet._api.json("POST", "/v1/txn", None, {"then": [delete]}, label="delete")
+        if not self._validate_session_key(session_key):
+            return
+        for key in _keys_to_try(str(session_key)):
+            body = {"then": [{"op": "delete", "key": key}]}
+            if (await trivet._api.json("POST", "/v1/txn", None, body, label="delete"))["results"][0]["deleted"]:
+                return
 
-    @staticmethod
-    async def _delete_all_of(trivet: Calls, user_id: object) -> None:
+    @classmethod
+    async def _delete_all_of(cls, trivet: Calls, user_id: object) -> None:
         owner = _owner(user_id)
         if owner is None or hasattr(user_id, "pk"):
             raise TypeError(f"a user's primary key is needed, not {type(user_id).__name__}")
         index = re.sub(r"^\.|[^0-9A-Za-z._-]", "-", _prefix()[:-1])
-        try:
-            await trivet.create_index(index, prefix=_prefix(), fields=[{"field": "/owner", "type": "text"}])
-        except TrivetError as error:
-            conceal_keys(error)  # a failed build names the key at which it stopped
-            raise
-        # Each search starts over, so that it also finds a session whose key was cycled meanwhile.
+        # A strict index would refuse any other value below the prefix.
+        await trivet.create_index(index, prefix=_prefix(), fields=[{"field": "/owner", "type": "text"}], strict=False)
+        found = False
+        # Each search starts over, so that it also finds a session whose key has changed meanwhile.
         while keys := await _find_sessions(trivet, index, owner):
             await trivet.txn(then=[{"op": "delete", "key": key} for key in keys])
+            found = True
+        if not found and user_id != "" and not (await trivet.query_page(index, limit=1)).items:
+            await cls._refuse_other_logins(trivet, str(user_id))
+
+    @classmethod
+    async def _refuse_other_logins(cls, trivet: Calls, user_id: str) -> None:
+        """Detects a site that keeps its users' IDs in a field of its own, where the index cannot find them."""
+        for name in await names(trivet, _prefix(), _prefix(), _prefix()[:-1] + "0"):
+            data = signed_data(await _get(trivet, name))
+            if data and _mentions(cls().decode(data), user_id):
+                raise LookupError(
+                    f"no session was ended: one contains this ID, but none has a user in {_USER}. "
+                    "Log users in with django.contrib.auth.login, or store their IDs in that field"
+                )
 
 
 async def _find_sessions(trivet: Calls, index: str, owner: str) -> list[str]:
