@@ -59,7 +59,7 @@ func newSite(w *world, stack string) *site {
 	for prefix := range strings.FieldsSeq("sessions cache rate schedules queues orders accounts ticks") {
 		args = append(args, "--write", prefix+"/")
 	}
-	if stack != "go" {
+	if stack == "django" {
 		args = append(args, "--index", "sessions")
 	}
 	require.NoError(w, os.WriteFile(w.path("token"), []byte(w.trivet(args...)), 0o600))

@@ -2,8 +2,7 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'secretPrefix' | 'label'>} ApiOptions */
-import { concealKeys } from './conceal.js';
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'label'>} ApiOptions */
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
@@ -71,8 +70,7 @@ export class Api {
   #run(call, repeatable, gate) {
     const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call);
     gate?.hold(result);
-    const { secretPrefix } = call;
-    return secretPrefix ? result.catch((error) => Promise.reject(concealKeys(error, secretPrefix))) : result;
+    return result;
   }
 
   #settled = () => {
@@ -116,7 +114,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label } = options;
+  const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, unused, label } = options;
   for (const name in query) {
     if (query[name] !== undefined && query[name] !== null) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -131,7 +129,7 @@ function encode(method, path, options, write, deadline) {
   }
   if (guard !== undefined) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, unused, secretPrefix, label };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, unused, label };
 }
 
 /** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */

@@ -14,7 +14,7 @@ import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
 const pageSize = 1000;
-const storeMethods = /** @type {const} */ (['get', 'getMany', 'txn', 'touch', 'delete', 'queryPage']);
+const storeMethods = /** @type {const} */ (['get', 'getMany', 'txn', 'delete']);
 const maxTxnOps = 512;
 const values = 'json';
 const queryOptions = ['equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];

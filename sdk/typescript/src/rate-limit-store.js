@@ -1,10 +1,13 @@
 /** @import { Trivet } from './client.js' */
+/** @import { Compare } from './types.js' */
 /** @typedef {{totalHits: number, resetTime: Date}} Hits */
-import { concealKeys } from './conceal.js';
 import { describe, hasCode } from './errors.js';
 import { refuseUnknown, warn, withoutNulls } from './options.js';
-import { checkStore, storeKey } from './store-key.js';
+import { checkStore, expiryAfter, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
+
+/** The clients that have a store with the default prefix. @type {WeakSet<object>} */
+const defaultPrefixTaken = new WeakSet();
 
 /** A store for express-rate-limit. A key's window starts with its first request, and all instances count in it. */
 export class RateLimitStore {
@@ -13,12 +16,23 @@ export class RateLimitStore {
 
   /**
    * @param {Trivet} trivet
-   * @param {{prefix?: string}} [options] Each limiter needs its own prefix. The default is `rate/`.
+   * @param {{prefix?: string}} [options] Stores with the same prefix share their counters. Only one store of a client
+   *   can have the default, which is `rate/`.
    */
   constructor(trivet, options = {}) {
     refuseUnknown('the options', options, 'prefix');
-    const { prefix = 'rate/' } = withoutNulls(options);
+    const { prefix: given } = withoutNulls(options);
+    const prefix = given ?? 'rate/';
     checkStore(trivet, prefix);
+    if (given === undefined) {
+      // A generated prefix would depend on the order of creation, which can differ between a service's instances.
+      if (defaultPrefixTaken.has(trivet)) {
+        throw new TypeError(
+          "another RateLimitStore has the default prefix, and the two would share their counters: give this one its own, such as { prefix: 'rate/login/' }",
+        );
+      }
+      defaultPrefixTaken.add(trivet);
+    }
     this.#trivet = trivet;
     /** @readonly */
     this.prefix = prefix;
@@ -39,16 +53,28 @@ export class RateLimitStore {
   /** @type {(name: string) => Promise<Hits>} */
   async increment(name) {
     const key = storeKey(this.prefix, name);
-    // A counter without a TTL, as after a reset by a put, starts a window like a missing one.
+    const ttl = Math.max(this.#window, 1000);
+    // A counter that never expires, as after a reset by a put, starts a window like a missing one.
+    /** @type {Compare[]} */
+    const noWindow = [{ key, target: 'lease', op: '==', number: 0 }];
     const {
       succeeded: first,
       results: [sum],
     } = await this.#trivet.txn({
-      if: [{ key, target: 'lease', op: '==', number: 0 }],
-      then: [{ op: 'put', key, json: 1, ttl: this.#window }],
-      else: [{ op: 'add', key, delta: 1, ttl: this.#window }],
+      if: noWindow,
+      then: [{ op: 'put', key, json: 1, expires_at: expiryAfter(ttl) }],
+      else: [{ op: 'add', key, delta: 1, ttl }],
     });
-    return this.#hits(first ? 1 : sum?.value, sum?.remaining_ms ?? this.#window);
+    if (first && (sum?.remaining_ms ?? 0) < ttl / 2) {
+      // This host's clock may be behind, which must not lift the limit. A TTL does not depend on that clock.
+      await this.#trivet.txn({
+        if: noWindow,
+        then: [{ op: 'put', key, json: 1, ttl }],
+        else: [{ op: 'touch', key, ttl }],
+      });
+      return this.#hits(1, ttl);
+    }
+    return this.#hits(first ? 1 : sum?.value, sum?.remaining_ms ?? ttl);
   }
 
   /**
@@ -61,7 +87,7 @@ export class RateLimitStore {
       await this.#trivet.add(storeKey(this.prefix, name), -1, { min: 0 });
     } catch (error) {
       if (hasCode(error, 'out_of_bounds')) return;
-      process.emitWarning(`a hit was not refunded: ${describe(concealKeys(error, this.prefix))}`, 'TrivetWarning');
+      process.emitWarning(`a hit was not refunded: ${describe(error)}`, 'TrivetWarning');
     }
   }
 

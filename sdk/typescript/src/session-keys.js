@@ -1,18 +1,18 @@
 /** @import { Api } from './api.js' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, Op, OpResult, Page, TxnResult } from './types.js' */
+/** @import { Compare, Op, OpResult, Txn, TxnResult } from './types.js' */
 import { apiProperty } from './api.js';
 import { Batcher } from './batcher.js';
-import { concealKeys } from './conceal.js';
-import { encodeTxn, keyOf } from './encoding.js';
+import { encodeTxn, keyOf, stringify } from './encoding.js';
 import { hasCode } from './errors.js';
-import { warn } from './options.js';
+import { expiryAfter } from './store-key.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
 
 /**
- * The keys of one session store. They contain session IDs, so they appear in no URL and in no error.
+ * The keys of one session store. They contain session IDs, which are no logins: express-session accepts only a cookie
+ * that is signed with the service's secret.
  *
  * Each document names the prefix of its store, which tells it from those of a store whose prefix overlaps. A document
  * without that field belongs to every store whose prefix covers it.
@@ -69,7 +69,7 @@ export class SessionKeys {
    */
   put(key, document, { ttl, mustExist }) {
     /** @type {Op} */
-    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl };
+    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, expires_at: expiryAfter(ttl) };
     if (!this.#api) {
       if (mustExist) return this.#track(key, this.#trivet.txn({ if: [exists(key)], then: [put] }));
       return this.#callUnlessForeign(key, () => this.#trivet.txn({ if: [], then: [put] }));
@@ -79,13 +79,23 @@ export class SessionKeys {
   }
 
   /**
+   * Changes a document's expiry time, which takes a put. Its condition keeps it from undoing a save or a logout.
    * @param {string} key
    * @param {number} ttl
+   * @param {OpResult} item the result of `get`
+   * @returns {Promise<boolean>} false if the key has changed since then
    */
-  touch(key, ttl) {
-    if (!this.#api) return this.#callUnlessForeign(key, () => this.#trivet.touch(key, { ttl }));
-    const op = this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl }));
-    return this.#track(key, this.#touches.add(key, op));
+  async renew(key, ttl, { json, mod_revision: revision = 0 }) {
+    /** @type {Txn} */
+    const txn = {
+      if: [{ key, target: 'mod_revision', op: '==', number: revision }],
+      then: [{ op: 'put', key, json, expires_at: expiryAfter(ttl) }],
+    };
+    const renewed = this.#api
+      ? this.#touches.add(key, { op: 'txn', ...txn }, { mergeable: true, length: stringify(json).length })
+      : this.#trivet.txn(txn);
+    await this.#track(key, renewed);
+    return Boolean((await renewed)?.succeeded);
   }
 
   /** @param {string} key */
@@ -97,32 +107,7 @@ export class SessionKeys {
   }
 
   /**
-   * Deletes the documents with an owner, and creates the index for that if it is missing.
-   * @param {string} owner
-   */
-  async deleteAllOf(owner) {
-    const index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
-    await this.#concealed(
-      this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] }),
-    );
-    await Promise.all(this.#pendingWrites.values());
-    let after;
-    let found = false;
-    do {
-      /** @type {Page} */
-      const page = await this.#concealed(this.#trivet.queryPage(index, { equal: [owner], limit: pageSize, after }));
-      await Promise.all(page.items.filter(({ value }) => this.#owns(value)).map(({ key }) => this.delete(key)));
-      found ||= page.items.length > 0;
-      after = page.next;
-    } while (after);
-    // A user may have no sessions. A store that has no owners at all was probably given the wrong field.
-    if (!found && (await this.#concealed(this.#trivet.queryPage(index, { limit: 1 }))).items.length === 0) {
-      warn(`destroyAllOf ended nothing, and no session in ${this.#prefix} has an owner: check the option owner`);
-    }
-  }
-
-  /**
-   * Yields the store's documents. Each page reads the current state.
+   * Yields the documents that `get` can return. Each page reads the current state.
    * @returns {AsyncGenerator<{key: string, document: unknown}[], void, undefined>}
    */
   async *pages() {
@@ -140,7 +125,7 @@ export class SessionKeys {
         continue;
       }
       const items = (page?.items ?? []).map((item) => ({ key: keyOf(item).key, document: item.json }));
-      yield items.filter(({ key, document }) => this.#lists(key, document));
+      yield items.filter(({ document }) => this.#owns(document));
       if (!page?.more) return;
       start = `${items.at(-1)?.key}\0`;
     }
@@ -149,15 +134,6 @@ export class SessionKeys {
   /** @param {unknown} document */
   #owns(document) {
     return (Object(document).trivet_prefix ?? this.#prefix) === this.#prefix;
-  }
-
-  /**
-   * A listing leaves out a document that names no store and lies in a deeper directory. It is probably not ours.
-   * @param {string} key
-   * @param {unknown} document
-   */
-  #lists(key, document) {
-    return Object(document).trivet_prefix ? this.#owns(document) : !key.includes('/', this.#prefix.length);
   }
 
   /** @type {(key: string, op: Op) => Op} */
@@ -192,16 +168,7 @@ export class SessionKeys {
       if (this.#pendingWrites.get(key) === pending) this.#pendingWrites.delete(key);
     });
     this.#pendingWrites.set(key, pending);
-    await this.#concealed(written);
-  }
-
-  /** @type {<T>(result: Promise<T>) => Promise<T>} */
-  async #concealed(result) {
-    try {
-      return await result;
-    } catch (error) {
-      throw concealKeys(error, this.#prefix);
-    }
+    await written;
   }
 
   /** @type {(gets: Op[]) => Promise<OpResult[]>} */
@@ -209,19 +176,21 @@ export class SessionKeys {
     if (this.#api) return this.#send(gets, { repeatable: true });
     const keys = gets.map((get) => Object(get).key);
     const found = keys.length === 1 ? Promise.all([this.#trivet.get(keys[0])]) : this.#trivet.getMany(keys);
-    const items = await this.#concealed(found);
-    return items.map((item) => /** @type {OpResult} */ ({ json: item?.value, remaining_ms: item?.remaining }));
+    const items = await found;
+    return items.map(
+      (item) =>
+        /** @type {OpResult} */ ({ json: item?.value, mod_revision: item?.modRevision, remaining_ms: item?.remaining }),
+    );
   }
 
   /** @type {(ops: Op[], options?: {repeatable?: boolean, label?: string}) => Promise<OpResult[]>} */
   async #send(ops, { repeatable, label } = {}) {
-    if (!this.#api) return (await this.#concealed(this.#trivet.txn({ then: ops }))).results;
+    if (!this.#api) return (await this.#trivet.txn({ then: ops })).results;
     /** @type {TxnResult} */
     const { results } = await this.#api.json('POST', '/v1/txn', {
       query,
       body: encodeTxn({ then: ops }),
       repeatable,
-      secretPrefix: this.#prefix,
       label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : label,
     });
     return results;

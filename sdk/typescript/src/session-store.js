@@ -1,5 +1,6 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
+/** @import { OpResult } from './types.js' */
 /** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
 /** @typedef {{cookie?: Cookie | undefined}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
@@ -32,8 +33,8 @@ export class SessionStore extends EventEmitter {
   #owner;
   #base = baseStore();
   /**
-   * The sessions that were loaded or saved, and when each ends.
-   * @type {WeakMap<object, {id: string, end: number}>}
+   * The sessions that were loaded or saved, when each ends, and the item that it was loaded from.
+   * @type {WeakMap<object, {id: string, end: number, item?: OpResult | undefined}>}
    */
   #stored = new WeakMap();
 
@@ -119,7 +120,8 @@ export class SessionStore extends EventEmitter {
   }
 
   /**
-   * Ends all sessions of a user. The first call creates an index, which is named for the prefix, such as `sessions`.
+   * Ends all sessions of a user, which it finds by reading every session. It rejects if a session contains the ID, but
+   * the option `owner` finds a user in no session.
    * @param {unknown} owner what the option `owner` returns for those sessions
    * @returns {Promise<void>}
    */
@@ -149,7 +151,7 @@ export class SessionStore extends EventEmitter {
   async #read(id) {
     const item = await this.#keys.get(storeKey(this.#prefix, id));
     const data = sessionOf(item?.json);
-    if (data) this.#stored.set(data, { id, end: Date.now() + (item?.remaining_ms ?? Infinity) });
+    if (data) this.#stored.set(data, { id, end: Date.now() + (item?.remaining_ms ?? Infinity), item });
     return data;
   }
 
@@ -177,7 +179,12 @@ export class SessionStore extends EventEmitter {
     const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
     if (Math.abs(gain) <= ttl * slack) return;
     await Promise.resolve(); // express-session sends the headers right after this call
-    if (gain < 0 || !keepsOldCookie(id, data)) await this.#keys.touch(key, ttl);
+    if (gain > 0 && keepsOldCookie(id, data)) return;
+    let item = (stored?.id === id && stored.item) || (await this.#keys.get(key));
+    while (item && !(await this.#keys.renew(key, ttl, item))) {
+      item = await this.#keys.get(key);
+      if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) return; // another request has renewed it
+    }
   }
 
   /** @param {unknown} owner */
@@ -185,7 +192,43 @@ export class SessionStore extends EventEmitter {
     const hash = hashOwner(owner);
     if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
     if (hash === undefined) throw new TypeError(`the owner is ${owner}`);
-    await this.#keys.deleteAllOf(hash);
+    // An index of the recorded owners would miss the sessions that were saved before the option was set or corrected.
+    let anyOwner = false;
+    let mentioned = false;
+    for await (const page of this.#keys.pages()) {
+      const keys = [];
+      for (const { key, document } of page) {
+        const data = sessionOf(document);
+        if (!data) continue;
+        const owners = this.#ownersOf(data, Object(document).owner);
+        if (owners.includes(hash)) keys.push(key);
+        anyOwner ||= owners.length > 0;
+        mentioned ||= !anyOwner && mentions({ ...data, cookie: null }, String(owner));
+      }
+      await Promise.all(keys.map((key) => this.#keys.delete(key)));
+    }
+    if (mentioned && !anyOwner) {
+      throw new TypeError(
+        `destroyAllOf ended nothing: a session in ${this.#prefix} contains this ID, but the option owner finds a user in no session, so correct that option`,
+      );
+    }
+  }
+
+  /**
+   * Returns the hashes of a session's user: the one that was recorded with it, and the one that its data has now.
+   * @type {(data: Data, recorded: string | undefined) => string[]}
+   */
+  #ownersOf(data, recorded) {
+    let current;
+    try {
+      const passportUser = Object(data).passport?.user;
+      current = hashOwner(
+        this.#owner?.(/** @type {S} */ (data)) ?? (typeof passportUser === 'object' ? passportUser?.id : passportUser),
+      );
+    } catch (error) {
+      if (!recorded) throw error; // otherwise the function may just need the objects that the session was saved from
+    }
+    return [recorded, current].flatMap((hash) => hash ?? []);
   }
 
   /** Yields the sessions in pages, and skips other data below the prefix. */
@@ -193,8 +236,9 @@ export class SessionStore extends EventEmitter {
     for await (const page of this.#keys.pages()) {
       yield page.flatMap(({ key, document }) => {
         const data = sessionOf(document);
-        if (!data) return [];
-        const { full_id: fullId } = Object(document);
+        const { full_id: fullId, trivet_prefix: store } = Object(document);
+        // A document that names no store and lies in a deeper directory is probably not ours.
+        if (!data || (!store && key.includes('/', this.#prefix.length))) return [];
         return [{ key, data, id: fullId ? JSON.parse(fullId) : key.slice(this.#prefix.length) }];
       });
     }
@@ -245,6 +289,12 @@ function sessionOf(document) {
   } catch {
     return undefined;
   }
+}
+
+/** Reports whether an ID is among the values of a session, at any depth. @type {(value: unknown, id: string) => boolean} */
+function mentions(value, id) {
+  if (typeof value !== 'object') return String(value) === id;
+  return Object.values(value ?? {}).some((part) => mentions(part, id));
 }
 
 /**

@@ -21,7 +21,6 @@ import { Bell, now, tick } from './time.js';
  * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload.
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
- * @property {string} [secretPrefix] Its errors must not name the keys below this prefix.
  * @property {string} [label] Its name for the hook `onCall`, instead of that of its route.
  * @property {number} [failedAttempts] Once it has ended, the number of its attempts that were retried or left unanswered.
  */

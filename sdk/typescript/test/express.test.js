@@ -205,6 +205,13 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
     assert.equal((await get('/me', user.cookie)).status, 500);
   });
 
+  test('takes no listed key for a cookie', async (t) => {
+    const { login, me } = await site(t);
+    const { id } = await login();
+    for (const value of [id, `s%3A${id}`, `s%3A${id}.`])
+      assert.equal(await me({ cookie: `connect.sid=${value}` }), null);
+  });
+
   test('reads a session that is stored as a plain document', async (t) => {
     const { login, me } = await site(t);
     const user = await login();
@@ -264,6 +271,14 @@ describe('the rate limit store', { concurrency: true, timeout: 120_000 }, () => 
         [1, 1, 1],
       );
     }
+  });
+
+  test('lets no two limiters of a client have the default prefix', (t) => {
+    const [first, second] = [new Trivet(), new Trivet()];
+    t.after(() => Promise.all([first.close(), second.close()]));
+    assert.equal(new RateLimitStore(first).prefix, new RateLimitStore(second).prefix);
+    assert.throws(() => new RateLimitStore(first), /share their counters/);
+    for (const prefix of ['rate/login/', 'rate/']) assert.equal(new RateLimitStore(first, { prefix }).prefix, prefix);
   });
 
   test('admits a key again in the next window', async (t) => {

@@ -3,14 +3,11 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { after, describe, test } from 'node:test';
-import { inspect } from 'node:util';
-import express from 'express';
-import { environment } from '../src/config.js';
 import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet, TrivetError } from '../src/index.js';
 import { digest } from '../src/store-key.js';
 import { Transport } from '../src/transport.js';
-import { listen, setQuota } from './site.js';
+import { setQuota } from './site.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
@@ -82,16 +79,57 @@ describe('the session store', { timeout: 120_000 }, () => {
     }
   });
 
-  test('warns of a logout everywhere only if no session has an owner', async (t) => {
-    const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
-    const { store } = open(t);
-    await store.set('a', { ...ann });
-    await store.set('b', { cookie: {}, passport: { user: 'bob' } });
-    await store.destroyAllOf('nobody');
+  test('logs a user out of sessions that have no recorded owner, or a wrong one', async (t) => {
+    const { store, prefix } = open(t);
+    await trivet.put(`${prefix}text`, Buffer.from('not JSON'));
+    await trivet.put(`${prefix}number`, { owner: 7 });
+    await new SessionStore(trivet, { prefix }).set('before the option', { ...ann });
+    await new SessionStore(trivet, { prefix, owner: () => 'wrong' }).set('before its correction', { ...ann });
+    await store.set('passport', { cookie: {}, passport: { user: 'ann' } });
+    await store.set('passport object', { cookie: {}, passport: { user: { id: 'ann' } } });
+    await store.set('kept', { cookie: {}, user: 'bob', friend: 'ann' });
     await store.destroyAllOf('ann');
-    assert.equal(warnings.callCount(), 0);
-    await store.destroyAllOf('bob');
-    assert.match(warnings.calls[0].arguments[0], /check the option owner/);
+    assert.deepEqual(await store.ids(), ['kept']);
+  });
+
+  test('fails a logout everywhere only if the option owner seems to read the wrong field', async (t) => {
+    const { store } = open(t);
+    await store.set('a', { cookie: {}, account: { id: 7 } });
+    await assert.rejects(store.destroyAllOf(7), /correct that option/);
+    await store.destroyAllOf(8);
+    await store.set('b', { ...ann });
+    await store.destroyAllOf(7);
+  });
+
+  test('gives sessions and windows an end that no outage postpones', async (t) => {
+    const { store, prefix } = open(t);
+    await Promise.all(['saved', 'renewed'].map((id) => store.set(id, { ...ann })));
+    await store.touch('renewed', { cookie: { originalMaxAge: 60_000 } });
+    const limits = new RateLimitStore(trivet, { prefix });
+    await limits.increment('window');
+    await limits.increment('window');
+    const { items } = await trivet.request('GET', '/v1/kv', { query: { prefix } });
+    const leases = await Promise.all(items.map(({ lease }) => trivet.request('GET', `/v1/leases/${lease}`)));
+    assert.deepEqual(
+      leases.map((lease) => 'expires_at' in lease),
+      [true, true, true],
+    );
+  });
+
+  test('renews a session without undoing a save or a logout', async (t) => {
+    const { store, prefix, calls } = open(t);
+    const ids = ['unchanged', 'saved', 'ended'];
+    await Promise.all(ids.map((id) => store.set(id, { ...ann, cookie: { originalMaxAge: 60_000 } })));
+    const loaded = await Promise.all(ids.map((id) => store.get(id)));
+    await store.set('saved', { user: 'bob', cookie: { originalMaxAge: 60_000 } });
+    await store.destroy('ended');
+    for (const data of loaded) data.cookie.originalMaxAge = 3_600_000;
+    calls.length = 0;
+    await store.touch('unchanged', loaded[0]);
+    assert.equal(calls.length, 1);
+    await Promise.all([store.touch('saved', loaded[1]), store.touch('ended', loaded[2])]);
+    assert.deepEqual(await Promise.all(ids.map(async (id) => (await store.get(id))?.user)), ['ann', 'bob', undefined]);
+    assert.ok((await trivet.get(`${prefix}saved`)).remaining > 60_000);
   });
 
   test('lets a read see the write before it, as after a redirect', async (t) => {
@@ -166,12 +204,13 @@ describe('the session store', { timeout: 120_000 }, () => {
 
   test('reports each kind of call to the hook by its name', async (t) => {
     const { store, calls } = open(t);
-    await Promise.all([store.get('a'), store.set('b', { ...ann }), store.touch('c', ann), store.destroy('d')]);
+    await store.set('a', { ...ann });
+    await Promise.all([store.touch('a', ann), store.destroy('b')]);
     assert.deepEqual(calls.map(({ op }) => op).sort(), ['delete', 'get', 'touch', 'txn']);
   });
 
   test('calls the methods of a wrapper, a proxy or a mock of the client', async (t) => {
-    const names = ['txn', 'get', 'getMany', 'touch', 'delete', 'createIndex', 'queryPage'];
+    const names = ['txn', 'get', 'getMany', 'delete'];
     const wrappers = [
       (methods) => methods,
       (methods) => new Proxy(trivet, { get: (target, name) => methods[name] ?? target[name].bind(target) }),
@@ -179,8 +218,7 @@ describe('the session store', { timeout: 120_000 }, () => {
     ];
     for (const wrap of wrappers) {
       const methods = Object.fromEntries(names.map((name) => [name, t.mock.fn(trivet[name].bind(trivet))]));
-      const index = randomUUID();
-      const store = new SessionStore(wrap(methods), { prefix: `${index}/`, owner: (data) => data.user });
+      const store = new SessionStore(wrap(methods), { prefix: `${randomUUID()}/`, owner: (data) => data.user });
       await Promise.all(['a', 'b'].map((id) => store.set(id, { ...ann })));
       const loaded = await store.get('a');
       await store.touch('a', { ...ann });
@@ -188,7 +226,6 @@ describe('the session store', { timeout: 120_000 }, () => {
       await store.set('a', loaded);
       assert.deepEqual(await Promise.all([store.get('a'), store.get('b')]), [null, ann]);
       await store.destroyAllOf('ann');
-      await trivet.request('DELETE', `/v1/indexes/${index}`);
       assert.equal(await store.length(), 0);
       for (const name of names) assert.ok(methods[name].mock.callCount() > 0, name);
     }
@@ -214,62 +251,22 @@ describe('the session store', { timeout: 120_000 }, () => {
     }
   });
 
-  test('names the token and the index in a permission error', async (t) => {
-    const body = { name: 'web-shop', rules: [{ keys: 'shop/', right: 'write' }] };
-    const { token } = await trivet.request('POST', '/v1/tokens', { body, repeatable: true });
-    const { store } = open(t, { token, prefix: 'shop/sessions/' });
-    await assert.rejects(store.destroyAllOf('ann'), /\("web-shop"\) lacks: write for the index "shop-sessions"/);
-  });
-
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
     await Promise.all([store.set('a', { ...ann }), client.close()]);
     assert.ok(await trivet.get(`${prefix}a`));
-  });
-
-  test('has no session ID in an error, a warning, a hook or a URL', async (t) => {
-    const id = 'the-secret-id';
-    const seen = [];
-    const record = (warning) => seen.push(warning);
-    process.on('warning', record);
-    t.after(() => process.off('warning', record));
-    const fails = (result, code) => assert.rejects(result, (error) => seen.push(error) && error.code === code);
-
-    const echo = (req, res) => {
-      seen.push(req.url);
-      req.pipe(res.status(403));
-    };
-    const proxy = (await (await listen(t, express().use(echo)))('/')).url;
-    const rules = [{ keys: 'elsewhere/', right: 'write' }];
-    const { token } = await trivet.request('POST', '/v1/tokens', {
-      body: { name: 'elsewhere', rules },
-      repeatable: true,
-    });
-    const broken = {
-      permission_denied: open(t, { token }),
-      bad_response: open(t, { endpoints: proxy, [environment]: {} }),
-      unavailable: open(t, { timeout: 0.001 }),
-      closed: open(t),
-    };
-    await broken.closed.client.close();
-    for (const [code, { store, calls }] of Object.entries(broken)) {
-      const results = [store.get(id), store.set(id, ann), store.touch(id, ann), store.destroy(id), store.clear()];
-      await Promise.all(results.map((result) => fails(result, code)));
-      seen.push(calls);
-    }
-
-    const { store, prefix, calls } = open(t);
-    await store.set(id, { ...ann });
-    await fails(store.set(id, { ...ann, cart: 'x'.repeat(2 ** 21) }), 'too_large');
-    await setQuota(trivet, prefix, 1);
-    await fails(store.set(id, { ...ann, cart: 'mug' }), 'quota_exceeded');
-    await setQuota(trivet, prefix, 1, { indexes: true });
-    await fails(store.destroyAllOf('ann'), 'index_not_ready');
-    assert.doesNotMatch(inspect([seen, calls], { depth: null, maxArrayLength: null }), /the-secret/);
   });
 });
 
 test('the rate limit store warns of a window that it lengthens', async () => {
   new RateLimitStore(trivet).init({ windowMs: 500 });
   assert.match(String(await once(process, 'warning')), /500 lasts a second/);
+});
+
+test("the rate limit store counts although its host's clock is behind", async (t) => {
+  const store = new RateLimitStore(trivet, { prefix: `${randomUUID()}/` });
+  const { now } = Date;
+  t.mock.method(Date, 'now', () => now() - 3_600_000);
+  await store.increment('a');
+  assert.equal((await store.increment('a')).totalHits, 2);
 });
