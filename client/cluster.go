@@ -158,10 +158,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		Revision: doc.Revision, CompactRevision: doc.CompactRevision, StateHash: doc.StateHash,
 		Keys: doc.Keys, Bytes: doc.Bytes, Watchers: doc.Watchers,
 		Uptime: uptime, Version: doc.Version, Failed: doc.Failed,
-		Twins: doc.Twins, QuotaBytes: doc.QuotaBytes, HoldLevel: doc.HoldLevel,
-	}
-	if doc.ReservedBytes != nil {
-		status.ReservedBytes = *doc.ReservedBytes
+		Twins: doc.Twins, QuotaBytes: doc.QuotaBytes, ReservedBytes: doc.ReservedBytes, HoldLevel: doc.HoldLevel,
 	}
 	if len(doc.HeavyUsers) > 0 {
 		status.Contention = &Contention{}

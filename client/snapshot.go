@@ -47,9 +47,6 @@ type RestoreResult struct {
 	Revision uint64
 	// Keys and Leases count the snapshot's keys and leases, and Bytes is the size of its data.
 	Keys, Bytes, Leases uint64
-	// Warning is not empty if the cluster may reissue revisions and fencing tokens that the snapshot's source
-	// cluster issued after the snapshot was taken.
-	Warning string
 }
 
 // SnapshotRestore atomically replaces the cluster's state with a snapshot. It reads file from its current
@@ -85,7 +82,6 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 				Keys     *uint64 `json:"keys"`
 				Bytes    uint64  `json:"bytes"`
 				Leases   uint64  `json:"leases"`
-				Warning  string  `json:"warning"`
 			}
 			if err := decodeJSON(a, &doc); err != nil {
 				return err
@@ -93,7 +89,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 			if doc.Revision == 0 || doc.Keys == nil {
 				return missing("revision or keys")
 			}
-			result = RestoreResult{Revision: doc.Revision, Keys: *doc.Keys, Bytes: doc.Bytes, Leases: doc.Leases, Warning: doc.Warning}
+			result = RestoreResult{Revision: doc.Revision, Keys: *doc.Keys, Bytes: doc.Bytes, Leases: doc.Leases}
 			return nil
 		},
 	}

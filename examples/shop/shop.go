@@ -52,7 +52,6 @@ func openShop(ctx context.Context, c *client.Client, limit int64) (*shop, error)
 	if err != nil {
 		return nil, err
 	}
-	// The index is not strict, because a cluster may already have it from an earlier version of the shop.
 	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
 	}})

@@ -95,7 +95,6 @@ async function sendMail(job) {
 }
 
 await trivet.createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });
-// The index is not strict, because a cluster may already have it from an earlier version of the shop.
 await trivet.createIndex('orders', { prefix: 'orders/', fields: [
   { field: '/customer', type: 'text' }, { field: '/status', type: 'text' }, { field: '/created', type: 'time' },
 ] });

@@ -21,7 +21,7 @@ type Status struct {
 	Keys            uint64      `json:"keys"`
 	Bytes           uint64      `json:"bytes"`
 	QuotaBytes      uint64      `json:"quota_bytes"`
-	ReservedBytes   *uint64     `json:"reserved_bytes,omitempty"` // nil below feature level 9
+	ReservedBytes   uint64      `json:"reserved_bytes"`
 	Watchers        uint64      `json:"watchers"`
 	HeavyUsers      []HeavyUser `json:"heavy_users,omitempty"`
 }

@@ -1,6 +1,6 @@
 // Package queuekey defines the keys in which a queue is stored, and the states of a job that they express.
 //
-// A queue consists of ordinary keys, which released Go clients and trivet load also write directly:
+// A queue consists of ordinary keys, which trivet load also writes directly:
 //
 //	queues/NAME/data/ID     the payload
 //	queues/NAME/jobs/ID     the job is ready or in flight

@@ -32,8 +32,7 @@ const (
 	// memoryFactor is the memory per byte of live data and of its reserve. It covers one state with its
 	// history, buffers and garbage.
 	memoryFactor = 2
-	// baseFactor is the maximum memory that is planned per byte of live data, however large the reserve. Below
-	// feature level 9 it is the only factor, because installing a snapshot then holds two states in memory.
+	// baseFactor is the maximum memory that is planned per byte of live data, however large the reserve.
 	baseFactor = 4
 	// diskFactor is the disk space per byte of live data. It covers three snapshots with their history.
 	diskFactor = 4
@@ -85,8 +84,8 @@ func Capacity(memory, disk, reserved uint64) uint64 {
 	return max(data, minQuota)
 }
 
-// BaseCapacity returns a member's Capacity under the largest possible reserve, which is its Capacity below
-// feature level 9. At every level, the limits on what a member holds besides the live data, such as the history
+// BaseCapacity returns a member's Capacity under the largest possible reserve.
+// The limits on what a member holds besides the live data, such as the history
 // and locks, are derived from it.
 func BaseCapacity(memory, disk uint64) uint64 { return Capacity(memory, disk, UnknownReserve) }
 

@@ -259,7 +259,7 @@ const followerBytes = 512 << 10
 // FollowerReport is the value of a follower's key.
 type FollowerReport struct {
 	// Revision is the latest revision that the follower has fully applied: it has no requests in flight to any
-	// instance that was drained by then. Released versions read only this field.
+	// instance that was drained by then.
 	Revision uint64 `json:"revision"`
 	// Applied is a later revision that is fully applied, except that the instances in Busy still have requests
 	// in flight.

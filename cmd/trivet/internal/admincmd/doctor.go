@@ -124,12 +124,8 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	var quota, memory, disk uint64
 	for _, n := range s.Nodes {
 		if st := n.Status; st != nil {
-			reserved := uint64(sizing.UnknownReserve)
-			if st.ReservedBytes != nil {
-				reserved = *st.ReservedBytes
-			}
 			if quota = sizing.Least(quota, st.QuotaBytes); st.Bytes >= held.LiveBytes {
-				held = doctor.Data{LiveBytes: st.Bytes, ReservedBytes: reserved}
+				held = doctor.Data{LiveBytes: st.Bytes, ReservedBytes: st.ReservedBytes}
 			}
 			versions = append(versions, st.Version)
 			if st.Leader != "" {

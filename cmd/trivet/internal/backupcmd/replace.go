@@ -83,9 +83,6 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	if err != nil {
 		return cli.WithStatus(cli.ExitUnserved, err)
 	}
-	if r.Warning != "" {
-		fmt.Fprintf(stderr, "trivet: warning: %s\n", r.Warning)
-	}
 	if keys, _ := info.Overdue(uint64(time.Now().UnixMilli())); keys > 0 {
 		fmt.Fprintf(stderr, "trivet: to copy the overdue keys while the history has them, by default for five minutes: trivet export PREFIX --revision %d\n", r.Revision)
 	}

@@ -20,8 +20,7 @@ import (
 )
 
 const (
-	// tokenCacheFile is the cache's name in the data directory. Losing it is harmless, and earlier releases
-	// ignore it.
+	// tokenCacheFile is the cache's name in the data directory. Losing it is harmless.
 	tokenCacheFile     = "token-cache.json"
 	tokenCacheInterval = 250 * time.Millisecond
 )
