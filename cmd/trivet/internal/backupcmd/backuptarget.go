@@ -25,7 +25,7 @@ type targetFlags struct {
 
 func (f *targetFlags) addS3(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.s3.Endpoint, "s3-endpoint", "", "URL of an S3-compatible service (default: AWS_ENDPOINT_URL, the profile's, or AWS)")
+	flags.StringVar(&f.s3.Endpoint, "s3-endpoint", "", "URL of an S3-compatible service (default: AWS_ENDPOINT_URL, that of the profile that has the credentials, or AWS)")
 	flags.StringVar(&f.s3.Region, "s3-region", "", "region of the bucket (default: AWS_REGION, or the profile's)")
 	flags.BoolVar(&f.s3.PathStyle, "s3-path-style", false, "use path-style S3 URLs")
 	cli.NeedValues(cmd, "s3-endpoint")

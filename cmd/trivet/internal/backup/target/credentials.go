@@ -17,12 +17,13 @@ import (
 )
 
 // findCredentials returns the first credentials that it finds in the access key variables, the profile, or a
-// role that the environment names. A role's credentials are fetched by the first request. warn may be nil.
-func findCredentials(p *profile, region string, warn func(string)) (_ *credentials.Credentials, fromProfile bool, _ error) {
+// role that the environment names. A role's credentials are fetched by the first request.
+// A profile that fails is an error, because the role would be another identity.
+func findCredentials(p *profile, region string) (_ *credentials.Credentials, fromProfile bool, _ error) {
 	static := credentials.NewEnvAWS()
 	v, profileErr := static.GetWithContext(nil)
 	if fromProfile = v.AccessKeyID == "" && v.SecretAccessKey == ""; fromProfile {
-		static = credentials.New(p)
+		static = credentials.New(&profileCredentials{})
 		v, profileErr = static.GetWithContext(nil)
 	}
 	if v.AccessKeyID != "" {
@@ -31,17 +32,16 @@ func findCredentials(p *profile, region string, warn func(string)) (_ *credentia
 		}
 		return static, fromProfile, nil
 	}
-	if !p.named && (!p.exists || errors.Is(profileErr, errNoKeys)) { // the default profile need not have credentials
-		profileErr = nil
+	// A profile may have only settings, and the default profile need not exist.
+	if profileErr != nil && !errors.Is(profileErr, errNoKeys) && (p.named || p.exists) {
+		return nil, false, profileErr
 	}
 	source, err := findRole(os.Getenv, region)
 	switch {
-	case errors.Is(err, errNoCredentials) && profileErr != nil:
+	case errors.Is(err, errNoCredentials) && profileErr != nil && p.named:
 		return nil, false, profileErr
 	case err != nil:
 		return nil, false, err
-	case profileErr != nil && warn != nil:
-		warn(fmt.Sprintf("%v; using the role that %s names instead", profileErr, source.variable))
 	}
 	from, err := source.credentials()
 	return from, false, err

@@ -3,44 +3,44 @@ package target
 import (
 	"cmp"
 	"errors"
-	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
 )
 
-var (
-	errProfile = errors.New("cannot use the AWS profile")
-	errNoKeys  = errors.New("it has no access key, credential_process or SSO role")
-)
-
-// profile is the AWS profile that the environment selects. It provides its credentials through the library, which
-// ignores the other settings.
+// profile is the AWS profile that the environment selects.
 type profile struct {
-	credentials.FileAWSCredentials
+	name string
 	// named is set if AWS_PROFILE selects the profile, and exists if the files have it or cannot be parsed.
 	named, exists bool
 	settings      map[string]string
 	// serviceEndpoint is the endpoint_url for s3 in the services section that the profile names.
 	serviceEndpoint string
+	// ssoFile and ssoSection locate the setting sso_role_name.
+	ssoFile, ssoSection string
+	// err says why a file could not be read.
+	err error
 }
 
-// readProfile reads the profile's settings. An unreadable file is reported when the credentials are retrieved.
+// awsSyntax makes the parser read a file as AWS does: sections inherit nothing, and a value may contain # and quotes.
+var awsSyntax = ini.LoadOptions{
+	AllowNestedValues: true, ChildSectionDelimiter: "\n", SpaceBeforeInlineComment: true, PreserveSurroundedQuote: true, IgnoreContinuation: true,
+}
+
+// readProfile reads the profile's settings. Those in the credentials file override those in the config file.
 func readProfile() *profile {
-	p := &profile{named: os.Getenv("AWS_PROFILE") != "", settings: map[string]string{}}
-	p.Profile = cmp.Or(os.Getenv("AWS_PROFILE"), "default")
-	config, section := p.readFile("AWS_CONFIG_FILE", "config"), "profile "+p.Profile
-	if p.Profile == "default" && !config.HasSection(section) {
+	p := &profile{name: cmp.Or(os.Getenv("AWS_PROFILE"), "default"), named: os.Getenv("AWS_PROFILE") != "", settings: map[string]string{}}
+	config, path := p.readFile("AWS_CONFIG_FILE", "config")
+	section := "profile " + p.name
+	if p.name == "default" && !config.HasSection(section) {
 		section = "default"
 	}
-	for _, s := range []*ini.Section{config.Section(section), p.readFile("AWS_SHARED_CREDENTIALS_FILE", "credentials").Section(p.Profile)} {
-		for _, key := range s.Keys() {
-			p.settings[key.Name()], p.exists = key.Value(), true
-		}
-	}
+	p.merge(config, path, section)
+	keys, path := p.readFile("AWS_SHARED_CREDENTIALS_FILE", "credentials")
+	p.merge(keys, path, p.name)
 	for _, line := range config.Section("services " + p.settings["services"]).Key("s3").NestedValues() {
 		if name, value, _ := strings.Cut(line, "="); strings.TrimSpace(name) == "endpoint_url" {
 			p.serviceEndpoint = strings.TrimSpace(value)
@@ -49,21 +49,47 @@ func readProfile() *profile {
 	return p
 }
 
-func (p *profile) readFile(variable, name string) *ini.File {
-	path := os.Getenv(variable)
+// merge adds the settings of a section, if the file has it.
+func (p *profile) merge(file *ini.File, path, section string) {
+	s, err := file.GetSection(section)
+	if err != nil {
+		return
+	}
+	p.exists = true
+	if s.HasKey("aws_access_key_id") { // the parts of two access keys must not be mixed
+		delete(p.settings, "aws_secret_access_key")
+		delete(p.settings, "aws_session_token")
+	}
+	if s.HasKey("sso_role_name") {
+		p.ssoFile, p.ssoSection = path, section
+	}
+	for name, value := range s.KeysHash() {
+		if name != "credential_process" {
+			value = strings.Trim(value, `"'`)
+		}
+		p.settings[name] = value
+	}
+}
+
+// readFile returns an empty file if it is missing or unreadable.
+func (p *profile) readFile(variable, name string) (_ *ini.File, path string) {
+	path = os.Getenv(variable)
 	if home, err := os.UserHomeDir(); path == "" && err == nil {
 		path = filepath.Join(home, ".aws", name)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return ini.Empty()
+		if !errors.Is(err, fs.ErrNotExist) {
+			p.err = err
+		}
+		return ini.Empty(), path
 	}
-	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
-	if err != nil {
-		p.exists = true
-		return ini.Empty()
+	file, err := ini.LoadSources(awsSyntax, text)
+	if err != nil { // the parser's error quotes the line, which may be a secret
+		p.exists, p.err = true, errors.New("a line of "+path+" is not of the form name = value")
+		return ini.Empty(), path
 	}
-	return file
+	return file, path
 }
 
 // endpoint returns the profile's URL for S3, or "".
@@ -72,22 +98,4 @@ func (p *profile) endpoint() string {
 		return ""
 	}
 	return cmp.Or(p.serviceEndpoint, p.settings["endpoint_url"])
-}
-
-// RetrieveWithCredContext returns the profile's credentials, or an error that wraps errProfile.
-func (p *profile) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	v, err := p.FileAWSCredentials.RetrieveWithCredContext(cc)
-	switch {
-	case err == nil && v.AccessKeyID != "":
-		return v, nil
-	case err == nil && p.settings["role_arn"] != "":
-		err = errors.New("role_arn is not supported: use another profile with credential_process = aws configure export-credentials --profile " + p.Profile)
-	case err == nil:
-		err = errNoKeys
-	case ini.IsErrDelimiterNotFound(err), ini.IsErrEmptyKeyName(err): // these errors quote the line, which may be a secret
-		err = errors.New("a line of the config or credentials file is not of the form name = value")
-	case p.settings["credential_process"] != "" && p.settings["sso_role_name"] == "":
-		err = fmt.Errorf("its credential_process failed: %w", err)
-	}
-	return credentials.Value{}, fmt.Errorf("%w %q: %w", errProfile, p.Profile, err)
 }

@@ -75,7 +75,7 @@ func TestAnUnusableProfileIsExplained(t *testing.T) {
 	m, _ := newMock(t)
 	for settings, says := range map[string]string{
 		"role_arn = arn\nsource_profile = base\n":                  "role_arn is not supported",
-		"credential_process = false now\n":                         "credential_process failed",
+		"credential_process = false\n":                             "credential_process failed",
 		"sso_role_name = r\nsso_account_id = 1\nsso_session = s\n": "aws sso login",
 		"region = eu-west-1\n":                                     "it has no access key",
 		"aws_secret_access_key hunter2\n":                          "name = value",
@@ -87,9 +87,38 @@ func TestAnUnusableProfileIsExplained(t *testing.T) {
 		require.NotContains(t, err.Error(), "hunter2")
 
 		t.Setenv(fullURIVariable, m.url)
-		var warning string
-		_, err = Open("s3://bucket", Options{Endpoint: m.url, Warn: func(text string) { warning = text }})
-		require.NoError(t, err)
-		require.Contains(t, warning, says)
+		if _, err = Open("s3://bucket", Options{Endpoint: m.url}); says == "it has no access key" {
+			require.NoError(t, err, "a profile with only settings can be combined with a role")
+		} else {
+			require.ErrorContains(t, err, says, "the role is another identity")
+		}
+	}
+}
+
+// This test sends no request.
+func TestAProfileUsesOnlyItsOwnCredentials(t *testing.T) {
+	dir := t.TempDir()
+	issued := filepath.Join(dir, "issued no#1.json")
+	require.NoError(t, os.WriteFile(issued, []byte(`{"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}`), 0o600))
+	useProfile(t, profileKeys+"[profile p.sso]\nsso_role_name = r\nsso_account_id = 1\nsso_session = s\n"+
+		"[profile a.process]\ncredential_process = cat  \""+issued+"\"\n[profile a.none]\nregion = eu-west-1\n")
+	keys := filepath.Join(dir, "credentials")
+	require.NoError(t, os.WriteFile(keys, []byte("[a]\naws_access_key_id = a\naws_secret_access_key = \"s\" # comment\naws_session_token = t\n"+
+		"[a.keys]\naws_access_key_id = keys\naws_secret_access_key = s#;s\n"), 0o600))
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", keys)
+	for name, want := range map[string]string{
+		"a": "a/s/t", "a.keys": "keys/s#;s/", "a.process": "process/s/",
+		"a.none": "it has no access key", "a.missing": "neither the config file", "p.sso": "would inherit aws_access_key_id",
+	} {
+		t.Setenv("AWS_PROFILE", name)
+		b, err := newBucket("bucket", Options{Endpoint: "http://127.0.0.1:1"})
+		if !strings.Contains(want, "/") {
+			require.ErrorContains(t, err, want, name)
+			continue
+		}
+		require.NoError(t, err, name)
+		v, err := b.credentials.GetWithContext(nil)
+		require.NoError(t, err, name)
+		require.Equal(t, want, v.AccessKeyID+"/"+v.SecretAccessKey+"/"+v.SessionToken, name)
 	}
 }

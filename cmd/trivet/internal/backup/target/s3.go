@@ -66,19 +66,19 @@ func newBucket(path string, o Options) (*bucket, error) {
 		return nil, err
 	}
 	p, region := readProfile(), cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	from, fromProfile, err := findCredentials(p, cmp.Or(region, regionOf(u), defaultRegion), o.Warn)
+	from, fromProfile, err := findCredentials(p, cmp.Or(region, regionOf(u), defaultRegion))
 	if err != nil {
 		return nil, err
 	}
 	profileRegion := ""
 	if !fromProfile && p.named && endpoint == "" && p.endpoint() != "" { // these credentials may belong to another service
 		if o.Warn != nil {
-			o.Warn(fmt.Sprintf("the endpoint_url of the AWS profile %q is ignored, because the credentials come from elsewhere: pass --s3-endpoint to use it", p.Profile))
+			o.Warn(fmt.Sprintf("the endpoint_url of the AWS profile %q is ignored, because the credentials come from elsewhere: pass --s3-endpoint to use it", p.name))
 		}
 	} else if fromProfile || p.named {
 		endpoint, profileRegion = cmp.Or(endpoint, p.endpoint()), p.settings["region"]
 		if u, err = parseEndpoint(endpoint); err != nil {
-			return nil, fmt.Errorf("%w %q: %w", errProfile, p.Profile, err)
+			return nil, fmt.Errorf("%w %q: %w", errProfile, p.name, err)
 		}
 	}
 	region = cmp.Or(region, regionOf(u))
@@ -112,8 +112,12 @@ func newCore(u *url.URL, region string, from *credentials.Credentials, o Options
 	if o.PathStyle {
 		lookup = minio.BucketLookupPath
 	}
+	next, err := minio.DefaultTransport(u.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
-		Creds: from, Secure: u.Scheme == "https", BucketLookup: lookup,
+		Creds: from, Secure: u.Scheme == "https", BucketLookup: lookup, Transport: transport{next},
 		// Disable the library's retries: it would reuse the reader, which the previous attempt may still be
 		// using.
 		MaxRetries: 1,
@@ -268,12 +272,14 @@ func transient(err error) bool {
 		"ExpiredToken", "TokenRefreshRequired", // status 400: the next attempt renews the credentials
 		"ConditionalRequestConflict", "OperationAborted": // status 409: a concurrent operation on the same key
 		return true
+	case "PreconditionFailed": // a multipart completion can report it after status 200
+		return false
 	}
 	switch response.StatusCode {
 	case 0, http.StatusRequestTimeout, http.StatusTooManyRequests: // 0: no response
 		return true
-	case http.StatusOK: // a multipart completion reports its failure in the body, after the status
-		return response.Code != "PreconditionFailed"
+	case http.StatusOK: // the body was not the expected result
+		return true
 	}
 	return response.StatusCode >= 500 && response.StatusCode != http.StatusNotImplemented && response.StatusCode != http.StatusInsufficientStorage
 }
@@ -314,13 +320,12 @@ func (b *bucket) Dirs(ctx context.Context) ([]string, error) {
 }
 
 func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (found []minio.ObjectInfo, err error) {
-	err = b.try(ctx, func(ctx context.Context, w *watchdog) error {
+	err = b.try(ctx, func(ctx context.Context, _ *watchdog) error {
 		found = nil
 		for o := range b.core.Load().Client.ListObjects(ctx, b.name, options) {
 			if o.Err != nil {
 				return o.Err
 			}
-			w.progress()
 			found = append(found, o)
 		}
 		return ctx.Err()
@@ -329,9 +334,13 @@ func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (fo
 }
 
 func (b *bucket) Remove(ctx context.Context, name string) error {
-	return b.explain(name, b.try(ctx, func(ctx context.Context, _ *watchdog) error {
+	err := b.explain(name, b.try(ctx, func(ctx context.Context, _ *watchdog) error {
 		return b.core.Load().Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))
+	if errors.Is(err, ErrMissing) { // AWS responds with 204, but other services with 404
+		return nil
+	}
+	return err
 }
 
 // explain adds the object's location and, if one is known, a remedy to an error. It maps S3 errors to
@@ -394,9 +403,12 @@ type watchdog struct {
 	wait   time.Duration
 }
 
+// watchdogKey is the context key of a request's watchdog.
+type watchdogKey struct{}
+
 func (b *bucket) watch(ctx context.Context) (context.Context, *watchdog) {
 	w := &watchdog{wait: b.wait}
-	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.ctx, w.cancel = context.WithCancelCause(context.WithValue(ctx, watchdogKey{}, w))
 	w.timer = time.AfterFunc(w.wait, func() { w.cancel(errStalled) })
 	return w.ctx, w
 }

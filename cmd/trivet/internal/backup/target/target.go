@@ -62,8 +62,7 @@ type Options struct {
 	PathStyle bool
 	// Wait limits how long a request may take without any progress; 0 for a minute.
 	Wait time.Duration
-	// Warn, if set, is called by Open if it uses a role in place of a profile that has failed, or ignores
-	// the endpoint of a profile.
+	// Warn, if set, is called by Open if it ignores the endpoint of a profile.
 	Warn func(text string)
 }
 
