@@ -6,7 +6,7 @@
 //	    ca.key           the CA key, mode 0600; only on voters
 //	    member.crt, .key the peer certificate, which does not expire
 //	    api.crt, .key    the API certificate; valid for 90 days, renewed after 60
-//	    first-token      the hash of the initial admin token
+//	    first-token      the hash of the initial admin token, until that is revoked
 //	  admin/             a client's directory
 //	    ca.crt
 //	    token            the initial admin token, mode 0600

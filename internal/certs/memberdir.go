@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"context"
 	"crypto"
 	"crypto/sha256"
@@ -205,6 +206,14 @@ func (f *MemberDir) FirstToken() ([]byte, error) {
 		return nil, fmt.Errorf("%s is corrupt: remove it, and create an admin token with trivet token reset", f.path(firstTokenFile))
 	}
 	return hash, nil
+}
+
+// RemoveFirstToken removes the hash of the initial token, unless new certificates have replaced it with another.
+func (f *MemberDir) RemoveFirstToken(hash []byte) error {
+	if current, err := f.FirstToken(); err != nil || !bytes.Equal(current, hash) {
+		return err
+	}
+	return os.Remove(f.path(firstTokenFile))
 }
 
 // Names returns the names and addresses in a certificate.

@@ -105,7 +105,7 @@ func (g *Gate) awaitFirstToken(ctx context.Context) *trivetpb.Problem {
 	}
 	await(ctx, func() bool { return g.Tokens().Ever() })
 	if !g.Tokens().Ever() {
-		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the cluster has no token yet: try again"}
+		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the cluster has no token yet: try again, or create one with trivet token reset"}
 	}
 	return nil
 }

@@ -74,6 +74,11 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 			return err
 		}
 	}
+	if tokens.revoke != "" { // first, so that the token never has access to the restored data
+		if err := c.TokenRevoke(ctx, tokens.revoke); err != nil {
+			return cli.Failf(cli.ExitUnserved, "nothing was restored, because token %s could not be revoked: %w", tokens.revoke, cli.InnerError{Err: err})
+		}
+	}
 	p := cli.NewProgress(stderr, "sent")
 	r, err := c.SnapshotRestore(ctx, file, p.Update)
 	p.End()
@@ -86,7 +91,7 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	if keys, _ := info.Overdue(uint64(time.Now().UnixMilli())); keys > 0 {
 		fmt.Fprintf(stderr, "trivet: to copy the overdue keys while the history has them, by default for five minutes: trivet export PREFIX --revision %d\n", r.Revision)
 	}
-	tokensErr := saved.add(ctx, stderr, c, tokens)
+	tokensErr := saved.add(ctx, stderr, c, tokens.add)
 	if err := printRestored(cmd.OutOrStdout(), f.JSON, r); tokensErr == nil {
 		return cli.AfterWrite(err)
 	}

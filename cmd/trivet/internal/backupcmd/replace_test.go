@@ -136,7 +136,7 @@ func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	delete(want, "join")
 
 	s := newSite(t)
-	initial := s.create(client.NewToken{Name: "initial", Admin: true})
+	s.create(client.NewToken{Name: "initial", Admin: true})
 	require.Contains(t, s.restore(file), "leaving out 3 API tokens")
 	require.Len(t, s.tokens(), 1)
 	want["initial"] = s.tokens()["initial"]
@@ -145,7 +145,6 @@ func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	for _, name := range []string{"shop", "web", "day"} {
 		require.Contains(t, stderr, fmt.Sprintf("\n  %s %q", want[name].ID, name))
 	}
-	require.Contains(t, stderr, "the admin token "+initial.ID+` "initial" is not in the backup`)
 	s.must(loadcmd.NewExport(), "shop/", "--token", secret)
 	require.NotContains(t, s.restore(file), "token")
 }

@@ -25,7 +25,7 @@ import (
 
 // A restore leaves the cluster's API tokens as they are. With --tokens, the backup's tokens are then recreated
 // from their hashes through the API. Each token thus gets an audit record, and the state machine needs no
-// special case.
+// special case. The exception is the initial admin token; see revivedToken.
 
 // savedTokens are the API tokens of a backup.
 type savedTokens struct {
@@ -69,21 +69,27 @@ func (s *savedTokens) expired(t *trivetpb.APIToken) bool {
 	return t.DeadlineMs != 0 && s.remaining(t) <= 0
 }
 
-// plan returns the backup's tokens that should be added to the cluster, and prints what it adds or leaves out.
-// It returns none if wanted (--tokens) is false, or if the backup is of this same cluster.
-func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) ([]*trivetpb.APIToken, error) {
+// tokenPlan has the tokens to add after a restore, and the ID of a token to revoke before it, if any.
+type tokenPlan struct {
+	add    []*trivetpb.APIToken
+	revoke string
+}
+
+// plan decides how the cluster's tokens change, and prints what it adds, revokes or leaves out.
+// Nothing changes if wanted (--tokens) is false, or if the backup is of this same cluster.
+func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) (tokenPlan, error) {
 	if len(s.APITokens()) == 0 {
 		if wanted {
 			fmt.Fprintln(w, "trivet: the backup has no API tokens")
 		}
-		return nil, nil
+		return tokenPlan{}, nil
 	}
 	current, err := c.Tokens(ctx)
 	if err != nil && wanted {
-		return nil, err
+		return tokenPlan{}, err
 	} else if err != nil { // without --tokens, the list is needed only for a message
 		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", cli.Plural(int64(len(s.APITokens())), "API token"))
-		return nil, nil
+		return tokenPlan{}, nil
 	}
 	unmatched := map[string]client.Token{}
 	for _, t := range current {
@@ -105,23 +111,46 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 		}
 	case own:
 		fmt.Fprintf(w, "trivet: leaving out %s that this cluster has revoked, or that expired, since the backup\n", count)
-		return nil, nil
+		return tokenPlan{}, nil
 	case !wanted:
 		fmt.Fprintf(w, "trivet: leaving out %s that only the backup has; after the loss of a cluster, --tokens restores them\n", count)
-		return nil, nil
+		return tokenPlan{}, nil
 	default:
 		fmt.Fprintf(w, "trivet: adding %s as of revision %d; revoke again any that you revoked after that:\n", count, s.Header.Revision)
 		for _, t := range missing {
 			fmt.Fprintf(w, "  %s\n", s.describe(t))
 		}
 	}
-	for _, t := range current {
-		// Bootstrapping with the old certificates adds the initial admin token again.
-		if _, extra := unmatched[t.ID]; extra && t.Admin && wanted && !own {
-			fmt.Fprintf(w, "trivet: the admin token %s %q is not in the backup; if you had revoked it, revoke it again\n", t.ID, t.Name)
+	revoke := ""
+	if wanted && !own && len(current) > 0 {
+		if revoke, err = revivedToken(ctx, w, c, current, unmatched); err != nil {
+			return tokenPlan{}, err
 		}
 	}
-	return missing, nil
+	return tokenPlan{missing, revoke}, nil
+}
+
+// revivedToken returns the ID of the cluster's initial admin token if that must be revoked, or "". unmatched has the
+// cluster's tokens that the backup lacks.
+//
+// A bootstrap with a copy of the old certificates adds that token again, even if the lost cluster had revoked it. A
+// backup does not record revocations, so a token that it lacks counts as revoked, unless the caller is using it, as
+// after a bootstrap with new certificates.
+func revivedToken(ctx context.Context, w io.Writer, c *client.Client, current []client.Token, unmatched map[string]client.Token) (string, error) {
+	initial := slices.MaxFunc(current, func(a, b client.Token) int { return cmp.Compare(a.Age, b.Age) })
+	if _, lacking := unmatched[initial.ID]; !lacking || !initial.Admin || initial.Name != "admin" || initial.Certificate != "" {
+		return "", nil
+	}
+	self, err := c.TokenSelf(ctx)
+	if err != nil {
+		return "", err
+	}
+	if self.ID == initial.ID {
+		fmt.Fprintf(w, "trivet: keeping the admin token %s, which this command uses, although it is not in the backup\n", initial.ID)
+		return "", nil
+	}
+	fmt.Fprintf(w, "trivet: revoking the initial admin token %s, because it is not in the backup\n", initial.ID)
+	return initial.ID, nil
 }
 
 func (s *savedTokens) describe(t *trivetpb.APIToken) string {

@@ -16,6 +16,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/access"
 	"trivet/internal/atomicfile"
+	"trivet/internal/certs"
 	"trivet/internal/dirlock"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
@@ -93,9 +94,12 @@ const (
 )
 
 // adoptTokens proposes admin tokens until ctx is done: the initial token, and any that a reset leaves in the
-// data directory. first is the initial token's hash, or nil if there is none. It records the tokens in audit,
-// which may be nil.
-func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data string, log, audit *slog.Logger) {
+// data directory. first is the initial token's hash from certDir, or nil if there is none. It records the tokens
+// in audit, which may be nil.
+//
+// Once the initial token has been revoked, adoptTokens removes its hash from certDir, so that a cluster that is
+// rebuilt with that directory does not accept the token again.
+func adoptTokens(ctx context.Context, node *raftnode.Node, certDir *certs.MemberDir, first []byte, data string, log, audit *slog.Logger) {
 	added := func(id, from string) {
 		if audit != nil {
 			audit.Info("admin", "node", node.ID(), "made", "/v1/tokens/"+id, "from", from)
@@ -111,17 +115,24 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 		return err
 	}
 	adopted := "" // prevents re-adding a revoked token if the file cannot be removed
+	pending := first != nil
 	for {
 		pause := time.Second
 		if node.Store().Level() >= store.MinLevel { // these proposals bypass the gate
-			if first != nil && adoptFirst(ctx, node, first, log, added) {
-				first = nil
+			pending = pending && !adoptFirst(ctx, node, first, log, added)
+			if tokens := node.Store().APITokens(); first != nil && tokens.Ever() && tokens.Find(access.IDOf(first)) == nil {
+				if err := certDir.RemoveFirstToken(first); err != nil {
+					log.Warn("the initial admin token is not valid in this cluster, but its hash cannot be removed: delete the file", "error", err)
+				} else {
+					log.Info("removed the hash of the initial admin token, which is not valid in this cluster", "certs", certDir.Dir)
+				}
+				first, pending = nil, false
 			}
 			if err := adoptReset(path, &adopted, addReset); err != nil && ctx.Err() == nil {
 				log.Warn("cannot add the token from trivet token reset yet; retrying", "error", err)
 			}
 		}
-		if first != nil {
+		if pending {
 			pause = firstTokenPause // a new cluster is unusable until it has this token
 		}
 		select {

@@ -155,7 +155,7 @@ func (f *serveFlags) secure(cfg *raftnode.Config, certDir *certs.MemberDir) (s s
 
 // keepSecure renews and reloads certificates and adds admin tokens until ctx is done.
 func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDir *certs.MemberDir, s security, log *slog.Logger) {
-	go adoptTokens(ctx, node, s.first, f.data, log, s.audit)
+	go adoptTokens(ctx, node, certDir, s.first, f.data, log, s.audit)
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
 	}
