@@ -64,7 +64,7 @@ const (
 //
 // At startup, it fails on any error other than a retryable cluster error, a history change or a full target;
 // for example, if the cluster rejects the caller or the target is not writable. Afterward, it fails only if it
-// would continue an encrypted backup unencrypted, or if the endpoints switch to an unrelated cluster. All other
+// would write plaintext beside an encrypted archive, or if the endpoints switch to an unrelated cluster. All other
 // failures are logged and retried.
 func (a *Archiver) Run(ctx context.Context) error {
 	started := false
@@ -121,7 +121,7 @@ func (a *Archiver) attach(ctx context.Context) (*session, error) {
 		return nil, err
 	}
 	s := &session{Archiver: a, cluster: clusterLog{a.cfg.Source, header.Cluster, header.Seed}, moved: make(chan struct{})}
-	if s.archive, err = a.locate(ctx, s.cluster, nil); err != nil {
+	if s.archive, err = a.locate(ctx, s.cluster); err != nil {
 		return nil, err
 	}
 	end, err := s.archive.end(ctx)

@@ -7,8 +7,8 @@
 //  2. An archive holds one history. A writer extends it only after finding the archive's last entry in the
 //     cluster's log.
 //  3. Nothing is reported as verified unless it was read back from the target.
-//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap or guess between two
-//     states.
+//  4. A restore uses any intact copy of the data, and fails rather than stop short of its restore point or guess
+//     between two states.
 //
 // # Reading order
 //
@@ -27,6 +27,7 @@
 //	history.go   proving that the cluster continues an archive
 //	archiver.go  continuous backup
 //	logs.go      copying the log
+//	idle.go      recording that the cluster wrote nothing
 //	fulls.go     taking snapshots, and one-off backups
 //	monitor.go   scheduling snapshots and checking that the archive stays restorable
 //	verify.go    verification

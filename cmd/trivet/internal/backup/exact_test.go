@@ -3,6 +3,8 @@ package backup
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -199,7 +201,7 @@ func TestForwardClockJumpDoesNotExpireBackupsEarly(t *testing.T) {
 		w.cfg.Keep, w.cfg.Every = 24*time.Hour, time.Minute
 		w.backUp(5)
 		w.once()
-		before := w.to.names()
+		before := slices.DeleteFunc(w.to.names(), func(name string) bool { return strings.Contains(name, idleDir) })
 		time.Sleep(365 * 24 * time.Hour)
 		w.start()
 		w.write(5)

@@ -214,7 +214,8 @@ func (a *Archive) removeBefore(ctx context.Context, c Contents, base Full) (remo
 	logs, logErr := a.Logs(ctx, 0)
 	corrupt, corruptErr := a.corruptLogs(ctx)
 	anchors, anchorErr := a.anchors(ctx)
-	if err := errors.Join(logErr, corruptErr, anchorErr); err != nil {
+	idle, idleErr := a.idleMarks(ctx)
+	if err := errors.Join(logErr, corruptErr, anchorErr, idleErr); err != nil {
 		return 0, err
 	}
 	removeIf := func(expired bool, name string) {
@@ -238,6 +239,9 @@ func (a *Archive) removeBefore(ctx context.Context, c Contents, base Full) (remo
 	}
 	for _, n := range anchors {
 		removeIf(n.index < base.Index, n.name())
+	}
+	for _, m := range idle {
+		removeIf(m.index < base.Index, m.name())
 	}
 	return removed, err
 }

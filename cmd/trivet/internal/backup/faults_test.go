@@ -189,6 +189,10 @@ func TestArchiverFailsOnAReadOnlyTargetButSkipsUnreadableDirectories(t *testing.
 	for dir, series := range map[string]int{"lost+found": 1, "d-00000007": 2} {
 		scenario(t, "unreadable "+dir, func(t *testing.T, w *work) {
 			w.to.objects[dir+"/x"], w.to.denied = nil, dir
+			if dir != "lost+found" {
+				require.ErrorContains(t, New(w.cfg).Run(t.Context()), "cannot tell whether")
+				w.encrypt()
+			}
 			w.backUp(5)
 			require.Len(t, w.series(""), series)
 		})

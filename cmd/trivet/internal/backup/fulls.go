@@ -45,7 +45,7 @@ func (a *Archiver) Once(ctx context.Context, cluster string, progress func(bytes
 		log := clusterLog{a.cfg.Source, cluster, h.Seed}
 		entry, err = log.entry(ctx, h.Index)
 		if err == nil || errors.Is(err, errUnproven) || errors.Is(err, client.ErrNotFound) {
-			archive, err = a.locate(ctx, log, h)
+			archive, err = a.locate(ctx, log)
 		}
 		return err
 	})

@@ -181,9 +181,9 @@ func (a *Archiver) generations(ctx context.Context, c clusterLog) ([]*Archive, e
 }
 
 // locate returns the archive that the cluster may write to: the cluster's newest archive if the cluster
-// provably continues it, and otherwise a new one. snapshot is the header of a current snapshot, or nil.
-func (a *Archiver) locate(ctx context.Context, c clusterLog, snapshot *trivetpb.SnapshotHeader) (*Archive, error) {
-	if err := a.checkEncryption(ctx, c, snapshot); err != nil {
+// provably continues it, and otherwise a new one.
+func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
+	if err := a.checkEncryption(ctx); err != nil {
 		return nil, err
 	}
 	all, err := a.generations(ctx, c)

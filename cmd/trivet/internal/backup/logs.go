@@ -58,6 +58,8 @@ type copier struct {
 	response bytes.Buffer
 	// interrupted is set if an attempt to copy the log has failed since the last segment was stored.
 	interrupted bool
+	// idle has the marks that the next one replaces, or is nil if they must be listed.
+	idle []idleMark
 }
 
 // copySegment stores the entries after the current position as one segment, including those that the cluster
@@ -77,6 +79,11 @@ func (c *copier) copySegment(ctx, flush context.Context, wait time.Duration) err
 	}
 	if err != nil {
 		return err
+	}
+	if len(entries) == 0 && !c.truncated() {
+		if err := c.markIdle(flush, covered); err != nil {
+			c.cfg.Logger.Debug("cannot record that the cluster is idle", "error", err)
+		}
 	}
 	if at := last(entries).At; c.truncated() && at.Before(covered) {
 		covered = at

@@ -118,7 +118,6 @@ func TestRestoreToALogIndexMatchesALiveSnapshotByteForByte(t *testing.T) {
 			var got bytes.Buffer
 			r, err := archives[0].Restore(t.Context(), Moment{Index: header.Index}, &got, nil)
 			require.NoError(t, err)
-			require.True(t, r.Reached)
 			require.Equal(t, header.Revision, r.Revision)
 			require.True(t, bytes.Equal(want, got.Bytes()), "moment %d, entry %d", i, header.Index)
 		}
@@ -156,7 +155,6 @@ func TestRestoreReproducesRevisionsWithinALogEntry(t *testing.T) {
 			var b bytes.Buffer
 			r, err := a.Restore(t.Context(), Moment{Revision: revision}, &b, nil)
 			require.NoError(t, err)
-			require.True(t, r.Reached)
 			restored := store.New()
 			require.NoError(t, restored.Restore(&b))
 			require.Equal(t, r.Revision, restored.Revision())

@@ -16,6 +16,7 @@ import (
 //	log/LAST-FIRST-TIME-SUM.zst
 //	checks/INDEX-REVISION-TIME-BASE.verified, or .failed
 //	anchors/INDEX-TIME                    empty; see anchor
+//	idle/INDEX-TIME                       empty; see idleMark
 //	corrupt/log/LAST-FIRST-TIME-SUM.zst   empty; marks that segment as corrupt
 //
 // Numbers have 16 digits, enough for 2^53, so names sort in log order. A segment's name starts with its last entry, so a
@@ -28,6 +29,7 @@ const (
 	logDir     = "log/"
 	checkDir   = "checks/"
 	anchorDir  = "anchors/"
+	idleDir    = "idle/"
 	corruptDir = "corrupt/"
 
 	timeForm = "20060102T150405.000Z"
@@ -90,12 +92,6 @@ const (
 	causeGap      = "gap"      // the cluster's log could not be compared with the previous archive
 	causeRollback = "rollback" // the cluster's log differed from the previous archive
 )
-
-// isOf reports whether the archive is named after the cluster with this ID, whatever its seed.
-func (g generation) isOf(id string) bool {
-	end := strings.LastIndexByte(g.cluster, '-')
-	return end >= 0 && g.cluster[:end]+"-00000000" == archiveName(id, 0)
-}
 
 // name returns the name of a generation after the first.
 func (g generation) name() string { return fmt.Sprintf("%s.%d-%s", g.cluster, g.number, g.cause) }

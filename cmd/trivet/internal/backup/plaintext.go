@@ -5,16 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"trivet/internal/trivetpb"
 )
 
 var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")
 
-// checkEncryption keeps an archiver without recipients from continuing an encrypted backup. The cluster's newest
-// snapshot decides or, if it has none, that of its most recent ancestor that has one. Any other encrypted backup in the
-// target causes only a warning, because unrelated clusters may share a target. snapshot is as for locate.
-func (a *Archiver) checkEncryption(ctx context.Context, c clusterLog, snapshot *trivetpb.SnapshotHeader) error {
+// checkEncryption keeps an archiver without recipients out of a target that has an encrypted archive. The archives of
+// all clusters count, because any of them may be restored into this cluster later.
+func (a *Archiver) checkEncryption(ctx context.Context) error {
 	if a.cfg.Keys.encrypts() {
 		return nil
 	}
@@ -22,48 +19,23 @@ func (a *Archiver) checkEncryption(ctx context.Context, c clusterLog, snapshot *
 	if err != nil {
 		return err
 	}
-	own := archiveName(c.id, c.seed)
-	seen := map[string]bool{} // the clusters whose newest snapshot has been found
-	var encrypted, plain []*Archive
-	for _, archive := range slices.Backward(all) {
-		cluster := archive.generation().cluster
-		if seen[cluster] {
-			continue
-		}
-		fulls, err := archive.Fulls(ctx)
-		seen[cluster] = len(fulls) > 0
-		switch {
-		case err != nil && cluster == own:
-			return err
-		case err != nil && clusterName.MatchString(cluster):
-			a.cfg.Logger.Warn("this backup is not encrypted, and cannot tell whether another backup in the target is", "archive", archive.Name, "error", err)
-		case last(fulls).Encrypted && cluster == own:
+	for _, archive := range all {
+		switch encrypted, err := archive.encrypted(ctx); {
+		case encrypted:
 			return fmt.Errorf("%s is encrypted, and %w", archive.where(""), errNoRecipient)
-		case last(fulls).Encrypted:
-			encrypted = append(encrypted, archive)
-		case len(fulls) > 0:
-			plain = append(plain, archive)
+		case err != nil && clusterName.MatchString(archive.generation().cluster): // unlike a directory such as lost+found
+			return fmt.Errorf("cannot tell whether %s is encrypted, so make it readable or use a different --to: %w", archive.where(""), err)
 		}
 	}
-	if len(encrypted) == 0 {
-		return nil
-	}
-	if !seen[own] {
-		if snapshot == nil {
-			if snapshot, err = peekSnapshot(ctx, a.cfg.Source); err != nil {
-				return err
-			}
-		}
-		for _, id := range slices.Backward(snapshot.Ancestors) {
-			ofAncestor := func(archive *Archive) bool { return archive.generation().isOf(id) }
-			if i := slices.IndexFunc(encrypted, ofAncestor); i >= 0 {
-				return fmt.Errorf("this cluster was recovered or restored from the one in %s, which is encrypted, and %w", encrypted[i].where(""), errNoRecipient)
-			}
-			if slices.ContainsFunc(plain, ofAncestor) {
-				break
-			}
-		}
-	}
-	a.cfg.Logger.Warn("this backup is not encrypted, but another backup in the target is: specify --age-recipient unless that is intended", "archive", encrypted[0].Name)
 	return nil
+}
+
+// encrypted reports whether the archive has an encrypted snapshot or, if it has no snapshot, an encrypted segment.
+func (a *Archive) encrypted(ctx context.Context) (bool, error) {
+	fulls, err := a.Fulls(ctx)
+	if err != nil || len(fulls) > 0 {
+		return slices.ContainsFunc(fulls, func(f Full) bool { return f.Encrypted }), err
+	}
+	logs, err := a.Logs(ctx, 0)
+	return slices.ContainsFunc(logs, func(l Log) bool { return l.Encrypted }), err
 }

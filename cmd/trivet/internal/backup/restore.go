@@ -65,17 +65,14 @@ type Restored struct {
 	CreatedAt, DroppedAt uint64
 	// At is the append time of the last applied entry that has one, or else the time of the base snapshot.
 	At time.Time
-	// Reached is true if the archive is known to extend to the requested point. Otherwise the result is the
-	// archive's latest state, and later writes may exist. It is always false for the zero Moment.
-	Reached bool
 	// Skipped has an error for each unreadable or inconsistent object that the restore passed over. It is set
 	// even if the restore fails.
 	Skipped []error
 }
 
 // Restore writes the state at m to w, as the same bytes that GET /v1/snapshot would have returned then.
-// Unreadable objects are replaced by earlier snapshots and overlapping segments. If m falls in a gap, or m.Time
-// is ambiguous, Restore fails without writing.
+// Unreadable objects are replaced by earlier snapshots and overlapping segments. If m falls in a gap or after
+// the end of the archive, or m.Time is ambiguous, Restore fails without writing.
 //
 // It needs as much memory as a member. progress, if not nil, is called with the number of entries applied.
 func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress func(entries uint64)) (Restored, error) {
@@ -157,8 +154,9 @@ func (a *Archive) replayTo(ctx context.Context, c *cutter, listed Contents, prog
 		return err
 	}
 	end := max(listed.end, last(r.logs).Last)
+	reached := false
 	for e := range r.all(ctx) {
-		if result.Reached, err = c.apply(e); err != nil || result.Reached {
+		if reached, err = c.apply(e); err != nil || reached {
 			break
 		}
 		result.Entries++
@@ -173,19 +171,30 @@ func (a *Archive) replayTo(ctx context.Context, c *cutter, listed Contents, prog
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
-	// If a snapshot taken at or after m.Time ends at the last entry read, nothing was written between that
-	// entry and m.Time.
-	idle := !m.Time.IsZero() && slices.ContainsFunc(listed.fulls, func(f Full) bool {
-		return f.Index == r.through && !f.At.Before(m.Time) && !inFuture(f.At)
-	})
-	result.Reached = result.Reached || idle || m.Index == r.through || m.Revision != 0 && m.Revision == c.state.Revision()
-	if !result.Reached && (r.through < end || a.superseded) {
+	if reached || m.Index == r.through || m.Revision != 0 && m.Revision == c.state.Revision() {
+		return nil
+	}
+	until := result.At
+	if !m.Time.IsZero() {
+		idle, err := a.idleUntil(ctx, listed.fulls, r.through)
+		if err != nil || !idle.Before(m.Time) {
+			return err
+		}
+		if idle.After(until) {
+			until = idle
+		}
+	}
+	if r.through < end || a.superseded {
 		reason := cmp.Or(last(result.Skipped), r.stopReason())
 		if len(r.skipped) > 0 && !isLoss(reason) {
 			return reason // the read failed for another reason than data loss, so this is not a gap
 		}
 		return fmt.Errorf("the backup has a gap before %s (%w); to restore the last state before the gap, revision %d of %s, use --archive %s --index %d",
 			m, reason, c.state.Revision(), result.At.UTC().Format(time.RFC3339), a.Name, r.through)
+	}
+	if m != (Moment{}) {
+		return fmt.Errorf("the backup ends at revision %d, before %s, and is complete only until %s: retry after its next upload, specify an earlier point, or omit the point for the latest state",
+			c.state.Revision(), m, until.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

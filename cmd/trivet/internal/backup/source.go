@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,8 +11,6 @@ import (
 
 	"trivet/client"
 	"trivet/internal/logstream"
-	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 // Source is the cluster being backed up. See client.Client for the contracts.
@@ -42,26 +39,6 @@ func peek(ctx context.Context, source Source, index uint64) (header logstream.He
 		err = nil
 	}
 	return r.Header(), e, err
-}
-
-// peekSnapshot returns the header of a snapshot of the current state, without downloading the rest.
-func peekSnapshot(ctx context.Context, source Source) (*trivetpb.SnapshotHeader, error) {
-	var request sync.WaitGroup
-	defer request.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	in, out := io.Pipe()
-	defer in.Close()
-	failed := make(chan error, 1)
-	request.Go(func() {
-		failed <- source.SnapshotSave(ctx, out, nil)
-		out.Close()
-	})
-	header, err := store.ReadSnapshotHeader(in)
-	if err != nil && len(failed) > 0 { // the cluster's error says whether a retry can help
-		err = cmp.Or(<-failed, err)
-	}
-	return header, err
 }
 
 // retryable reports whether err is a client error that is marked as retryable.

@@ -41,9 +41,9 @@ snapshot file and leave the cluster unchanged. Otherwise replace the cluster's
 entire state, as trivet snapshot restore does.
 
 --to takes a revision or a time, which is local unless it has a time zone. The
-default is the latest state in the backup. If a gap makes the requested state
-unreachable, the command fails and shows how to restore the state before the
-gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.
+default is the latest state in the backup. If the backup ends too early or has a
+gap there, the command fails and shows the last state that it can restore. If a
+wrong clock makes the time ambiguous, it fails and lists the choices.
 
 With --prefix and -o, write only the keys with that prefix, as JSON Lines for
 trivet load. They keep their fixed expiry time or remaining TTL. The keys of
@@ -54,7 +54,8 @@ end, size and ancestor, and exits with status 2. Choose one with --cluster.
 
 After the loss of a secured cluster, --tokens lets services use their old API
 tokens. It takes them from the latest state in the backup, whatever --to says,
-so that those revoked in between stay revoked.`,
+so that those revoked in between stay revoked. It revokes the cluster's initial
+admin token, unless the backup has it or this command uses it.`,
 		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
   trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
   trivet restore --from s3://backups/trivet --revision 48211
@@ -203,9 +204,6 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	case "":
 		return f.intoCluster(cmd, write, func() (savedTokens, error) {
 			f.notice(cmd.ErrOrStderr(), m, r)
-			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the user could not react to the notice
-				return savedTokens{}, errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
-			}
 			if !f.tokens || m == (backup.Moment{}) {
 				return savedTokens{at: r.At}, nil
 			}
@@ -258,11 +256,8 @@ func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	if r.DroppedAt != 0 {
 		fmt.Fprintf(w, "trivet: this includes an index that was dropped at revision %d; --index %d is the state after that\n", r.Revision, r.DroppedAt)
 	}
-	switch {
-	case m.Revision > r.Revision && r.Reached:
+	if m.Revision > r.Revision {
 		fmt.Fprintf(w, "trivet: the cluster passed revision %d within one atomic step; this is the state before that step, revision %d\n", m.Revision, r.Revision)
-	case m != backup.Moment{} && !r.Reached:
-		fmt.Fprintf(w, "trivet: the backup ends at %s, with revision %d; any writes between then and %s are missing\n", moment(r.At), r.Revision, m)
 	}
 }
 

@@ -47,9 +47,6 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 		if p.End(); err != nil {
 			return withRestoreStatus(err)
 		}
-		if m.Revision != 0 && !r.Reached { // unlike a time, a revision cannot lie beyond the end of the backup merely because the cluster was idle
-			return fmt.Errorf("the backup ends at revision %d, before revision %d, so nothing was written: check the history, or repeat this after the next upload", r.Revision, m.Revision)
-		}
 		f.notice(stderr, m, r)
 		if exported.LeftOut > 0 {
 			fmt.Fprintf(stderr, "trivet: left out %s of locks and pools\n", cli.Plural(int64(exported.LeftOut), "key"))

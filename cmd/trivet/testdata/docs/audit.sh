@@ -41,6 +41,5 @@ lose_the_prefix_and_its_history() {
   trivet delete --prefix carts/
   trivet put carts/bob newer
   trivet compact 7
-  # Without --prefix, a revision beyond the end of the backup is only a warning.
   soon trivet restore --from "$target" --to 7 --prefix carts/ -o latest.jsonl
 }

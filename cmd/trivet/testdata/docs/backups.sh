@@ -8,10 +8,26 @@ trivet() {
     "backup run "*s3://*) command trivet "$@" --help >flags.out ;;
     "backup run "*)
       [ -z "$archiver" ] || { kill "$archiver"; wait "$archiver"; }
-      command trivet "$@" >>archiver.log 2>&1 &
+      TRIVET_EVERY=1s command trivet "$@" >>archiver.log 2>&1 &
       archiver=$!
       soon verified
       ;;
     *) command trivet "$@" ;;
   esac
+}
+
+back_up_production_and_start_staging() {
+  kill "$archiver"
+  wait "$archiver"
+  rm -rf backups
+  trivet put orders/1 paid
+  trivet put sessions/ann cart
+  trivet queue enqueue 'my mail' ready
+  trivet queue enqueue payments delayed --delay 1h
+  trivet backup --to /mnt/backups
+  trivet delete orders/1 # the same members stand in for staging
+}
+
+check_staging() {
+  [ "$(trivet get orders/1)" = paid ] && [ "$(trivet list sessions/ --count)" = 0 ] && [ "$(trivet list queues/ --count)" = 0 ] || exit 1
 }
