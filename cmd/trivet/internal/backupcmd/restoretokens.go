@@ -199,13 +199,13 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 // document returns the body of POST /v1/tokens that recreates a token.
 func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
 	doc := struct {
-		Name        string              `json:"name"`
-		Admin       bool                `json:"admin"`
-		Metrics     bool                `json:"metrics"`
-		Rules       []map[string]string `json:"rules,omitempty"`
-		TTL         string              `json:"ttl,omitempty"`
-		Hash        string              `json:"hash,omitempty"`
-		Certificate string              `json:"certificate,omitempty"`
+		Name        string           `json:"name"`
+		Admin       bool             `json:"admin"`
+		Metrics     bool             `json:"metrics"`
+		Rules       []map[string]any `json:"rules,omitempty"`
+		TTL         string           `json:"ttl,omitempty"`
+		Hash        string           `json:"hash,omitempty"`
+		Certificate string           `json:"certificate,omitempty"`
 	}{Name: t.Name, Admin: t.Admin, Metrics: t.Metrics, Certificate: t.Certificate}
 	if t.Certificate == "" {
 		doc.Hash = hex.EncodeToString(t.Hash)
@@ -220,7 +220,11 @@ func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
 			field, text = field+"64", base64.StdEncoding.EncodeToString(prefix)
 		}
 		if !t.Admin { // earlier releases accepted rules for an admin, and ignored them
-			doc.Rules = append(doc.Rules, map[string]string{field: text, "right": strings.ToLower(r.Right.String())})
+			rule := map[string]any{field: text, "right": strings.ToLower(r.Right.String())}
+			if text == "" {
+				rule["all"] = true
+			}
+			doc.Rules = append(doc.Rules, rule)
 		}
 	}
 	body, _ := json.Marshal(doc) // strings and booleans always encode
