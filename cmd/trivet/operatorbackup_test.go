@@ -131,6 +131,7 @@ func (o *operator) archiveWithWrongClock() {
 	o.must("backup", "--to", o.path("target")) // which would make the earlier objects expendable
 	o.archiver.Kill()
 	objects, _ := filepath.Glob(o.path("target/*/*/0*"))
+	objects = slices.DeleteFunc(objects, func(object string) bool { return filepath.Base(filepath.Dir(object)) == "idle" }) // each mark replaces the last
 	o.archiver = startProgram(o.t, program, o.Dir(), o.env(), "backup", "run", "--to", o.path("target"), "--every", "1s", "--full-every", "1m")
 	require.NoError(o.t, o.archiver.await("backing up"))
 	o.load.awaitWrites(80) // time for a snapshot, and the expiry that follows it
