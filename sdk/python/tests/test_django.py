@@ -17,6 +17,7 @@ from unittest import mock
 
 from django.conf import settings
 from django.contrib.sessions.backends.base import CreateError, UpdateError
+from django.contrib.sessions.backends.cache import SessionStore as CacheSessionStore
 from django.core.cache.backends.base import CacheKeyWarning
 from django.core.exceptions import ImproperlyConfigured
 from django.test import override_settings
@@ -619,6 +620,22 @@ class SessionTest(BackendTest):
         session.update({"cart": "mug"})
         check("quota_exceeded", session.save, session.cycle_key)
         check("index_not_ready", lambda: session.delete_all_of(7))
+
+    def test_no_error_has_the_id_of_a_session_whose_key_is_not_hashed(self) -> None:
+        old = self.open(self.old_login("7"))
+        grant = {"name": "elsewhere", "rules": [{"keys": "elsewhere/", "right": "write"}]}
+        token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
+        caches = {"default": {"BACKEND": "trivet.django.cache.TrivetCache", "OPTIONS": {"prefix": self.prefix}}}
+        self.close_clients()
+        with override_settings(TRIVET={**settings.TRIVET, "token": token}, CACHES=caches):
+            cached = CacheSessionStore(old.session_key)
+            for call in (cached.save, cached.delete, lambda: old.save(must_create=True)):
+                with self.assertRaises(TrivetError) as raised:
+                    call()
+                error = raised.exception
+                self.assertEqual(error.code, "permission_denied")
+                self.assertNotIn(old.session_key, repr([error.problem, traceback.format_exception(error), self.calls]))
+            self.close_clients()
 
     def test_a_bad_cookie_is_no_session_but_an_outage_is_an_error(self) -> None:
         self.client.put(f"{self.prefix}foreign-value", [1])

@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _session
 from ._attempt import Call
+from ._conceal import conceal_keys
 from ._config import Config
 from ._errors import CLOSED, TrivetError
 from ._gate import Gates, Ticket
@@ -51,6 +52,7 @@ class Api:
     def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool, hooks: Hooks) -> None:
         self.config, self.runtime, self.decimals, self.decode = config, runtime, decimals, decoder(decimals)
         self.hooks, self.closed = hooks, False
+        self.secret_keys = False  # if set, errors do not name keys
         self._processes: dict[int, Process] = {}
 
     @property
@@ -126,6 +128,8 @@ class Api:
                 leave()
         except BaseException as error:  # a signal handler may have raised it in the middle of leaving
             leave(canceled=not wait and isinstance(error, asyncio.CancelledError))
+            if self.secret_keys and isinstance(error, TrivetError):
+                conceal_keys(error)
             self.hooks.report(call, ticket.began, error)
             raise
         self.hooks.report(call, ticket.began, None)

@@ -45,7 +45,10 @@ def _create(kind: type[Calls], endpoints: str) -> Calls:
         options = {name: options[name] for name in options.keys() & {"timeout", "on_call", "traceparent"}}
     if endpoints:
         options["endpoints"] = endpoints
-    return kind(**options)
+    client = kind(**options)
+    # Django's engines cache and cached_db put cookies into the cache's keys. So does a session that has not migrated.
+    client._api.secret_keys = True
+    return client
 
 
 def discard(endpoint: str) -> None:
