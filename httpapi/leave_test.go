@@ -42,6 +42,7 @@ func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 		_, err = io.Copy(io.Discard, resp.Body)
 		require.NoError(t, err)
 		require.Equal(t, 2, resp.StatusCode/100)
+		require.Equal(t, resp.Close, resp.Header.Get("Trivet-Stopping") == "true")
 		return resp.Close
 	}
 	slow, quiet := dial(), dial()

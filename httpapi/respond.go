@@ -23,8 +23,10 @@ const impairedConnLife = 500 * time.Millisecond
 func (c *call) writeHead(status int) {
 	c.started, c.status = true, int16(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {
-		// The connection will be closed soon, so the client must not reuse it.
+		// The connection will be closed soon, so the client must not reuse it. A proxy may close connections too,
+		// so only the second header tells a client to use another member.
 		c.set("Connection", "close")
+		c.set("Trivet-Stopping", "true")
 	}
 	if c.conn != nil && c.srv.node.Impaired() && c.conn.Age() >= impairedConnLife {
 		// Behind a TCP balancer, only a new connection can reach another member.

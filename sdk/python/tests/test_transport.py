@@ -102,7 +102,7 @@ class ReadinessTest(unittest.TestCase):
 
 
 class ClosingTest(unittest.TestCase):
-    def served(self, closes):
+    def served(self, closes, proxied=False):
         """Makes 200 calls to two mock members that stay ready, and returns how many each served. No rival or later probe moves the client."""
         calls, endpoints = [0, 0], []
 
@@ -116,6 +116,8 @@ class ClosingTest(unittest.TestCase):
                 self.send_header("Content-Length", "0")
                 if closes(member, calls[member]):
                     self.send_header("Connection", "close")
+                    if not proxied:
+                        self.send_header("Trivet-Stopping", "true")
                 self.end_headers()
 
         for member in (0, 1):
@@ -131,11 +133,11 @@ class ClosingTest(unittest.TestCase):
         return calls
 
     def test_leaves_a_member_that_begins_to_close_its_connections_without_waiting_for_its_probe(self):
-        self.assertEqual(self.served(lambda member, n: member == 0 and n > 20), [22, 178])
+        self.assertEqual(self.served(lambda member, n: member == 0 and n > 20), [21, 179])
 
-    def test_stays_behind_a_proxy_that_closes_every_connection_or_one_now_and_then(self):
-        for closes in (lambda member, n: True, lambda member, n: n % 10 == 0):
-            self.assertEqual(self.served(closes), [200, 0])
+    def test_stays_behind_a_proxy_that_closes_every_connection_or_some_in_a_row(self):
+        for closes in (lambda member, n: True, lambda member, n: n % 10 < 3):
+            self.assertEqual(self.served(closes, proxied=True), [200, 0])
 
 
 class GateTest(unittest.TestCase):

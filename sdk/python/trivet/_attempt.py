@@ -144,7 +144,7 @@ class Attempt:
             else:
                 response.feed(data)
         self.node = connection.node = response.headers.get(b"trivet-node", b"")
-        endpoint.responded(closes=response.headers.get(b"connection") == b"close")
+        endpoint.stopping = b"trivet-stopping" in response.headers
         self._reusable = intact and response.complete and response.reusable
         return response
 

@@ -39,8 +39,7 @@ class Endpoint:
         self.sees_token = bool(self.tls) or not config.secured
         self.heard = -math.inf  # when it last served a call
         self.turn = 0  # selects the address that a new connection tries first
-        self.stopping = False  # whether it has begun to close its connections since its last probe
-        self._closes = math.inf  # the responses that have closed their connections since the last that did not
+        self.stopping = False  # whether it has said so since its last probe; each call would then cost it a handshake
         self._runtime, self._closed = runtime, False
         self._idle: collections.deque[Connection] = collections.deque()  # the most recently used is last
         self._reaper: threading.Thread | None = None  # runs while there are spare connections
@@ -87,14 +86,6 @@ class Endpoint:
             took = monotonic() - began
             self._slow, self._expires = took > SLOW_LOOKUP, monotonic() + max(keep, min(10 * took, SLOW_LOOKUP))
             self._lookup_began = -math.inf
-
-    def responded(self, closes: bool) -> None:
-        """A stopping member closes every connection, so that each call would cost it a handshake.
-
-        Only the second close in a row counts, which excuses a proxy that closes every connection, or one now and then.
-        """
-        self._closes = self._closes + 1 if closes else 0
-        self.stopping = self._closes == 2 or (self.stopping and closes)
 
     def take(self, avoid: Container[bytes | None] = ()) -> Connection | None:
         """Returns an idle connection to a member that is not to be avoided."""

@@ -32,13 +32,11 @@ export class Member {
   abandoned = new Set();
   /** When its connections were last presumed dead. */
   dropped = -Infinity;
-  /** Whether it has begun to close its connections since its last probe. */
+  /** Whether it has said that it is stopping, since its last probe. */
   stopping = false;
   /** When the first two responses since its last one were due. Both are NaN once that has led to `dropped`. */
   #due = { first: Infinity, second: Infinity };
   #ready = true;
-  /** The responses that have closed their connections since the last that did not. */
-  #closes = Infinity;
   #probed = -Infinity;
   #probing = false;
 
@@ -68,14 +66,12 @@ export class Member {
   }
 
   /**
-   * A stopping member closes every connection, so that each call would cost it a handshake. It counts as not ready from
-   * the second close until it keeps a connection or a probe ends. A proxy that closes every connection, or one now and then, stays ready.
-   * @param {boolean} closes whether the response closes its connection
+   * A stopping member closes every connection, so that each call would cost it a handshake. It counts as not ready at once.
+   * @param {boolean} stopping whether the response says so
    */
-  responded(closes) {
+  responded(stopping) {
     this.#due.first = this.#due.second = Infinity;
-    this.#closes = closes ? this.#closes + 1 : 0;
-    this.stopping = this.#closes === 2 || (this.stopping && closes);
+    this.stopping = stopping;
   }
 
   /**
@@ -169,7 +165,7 @@ export class Attempt {
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
-      member.responded(response.headers.connection === 'close');
+      member.responded('trivet-stopping' in response.headers);
       const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);

@@ -9,7 +9,7 @@ import { Trivet } from '../src/index.js';
  * Makes 200 calls to two mock members, and returns how many each served. `closes` decides for the nth call of a
  * member. The clock stands still, so that no later probe or rival can move the client.
  */
-async function served(t, closes, { down } = {}) {
+async function served(t, closes, { down, proxied } = {}) {
   t.mock.method(performance, 'now', () => 0);
   const calls = [0, 0];
   const endpoints = [];
@@ -17,7 +17,10 @@ async function served(t, closes, { down } = {}) {
     const server = createServer(({ url }, response) => {
       if (member === down) return response.destroy();
       if (url !== '/readyz') calls[member]++;
-      if (closes(member, calls[member])) response.setHeader('connection', 'close');
+      if (closes(member, calls[member])) {
+        response.setHeader('connection', 'close');
+        if (!proxied) response.setHeader('trivet-stopping', 'true');
+      }
       response.end();
     });
     await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -31,7 +34,7 @@ async function served(t, closes, { down } = {}) {
 }
 
 test('leaves a member that begins to close its connections, without waiting for its probe', async (t) => {
-  assert.deepEqual(await served(t, (member, n) => member === 0 && n > 20), [22, 178]);
+  assert.deepEqual(await served(t, (member, n) => member === 0 && n > 20), [21, 179]);
 });
 
 test('stays at a closing member if the other is down', async (t) => {
@@ -39,9 +42,9 @@ test('stays at a closing member if the other is down', async (t) => {
 });
 
 test('stays behind a proxy that closes every connection', async (t) => {
-  assert.deepEqual(await served(t, () => true), [200, 0]);
+  assert.deepEqual(await served(t, () => true, { proxied: true }), [200, 0]);
 });
 
-test('stays behind a proxy that closes a connection now and then', async (t) => {
-  assert.deepEqual(await served(t, (_, n) => n % 10 === 0), [200, 0]);
+test('stays behind a proxy that closes some connections in a row', async (t) => {
+  assert.deepEqual(await served(t, (_, n) => n % 10 < 3, { proxied: true }), [200, 0]);
 });
