@@ -187,6 +187,21 @@ func (in *routed) post(t *testing.T, key, body string, header ...string) (status
 	return resp.StatusCode, string(b)
 }
 
+func TestRouteServesNoRequestWithAKeyWhileItHasNoOwner(t *testing.T) {
+	p := pool(t, open(t, trivettest.Start(t, trivettest.Nodes(1)).Config()), client.PoolSettings{Partitions: 1, Settle: -1})
+	in := startRouted(t, p)
+	status, _ := in.post(t, "a", "x")
+	require.Equal(t, http.StatusOK, status)
+	require.NoError(t, in.Leave(t.Context()))
+	for _, header := range [][]string{nil, {"Trivet-Routed", "1"}, {"Trivet-Owner", "p/0=1"}} {
+		status, _ = in.post(t, "a", "x", header...)
+		require.Contains(t, []int{http.StatusServiceUnavailable, http.StatusMisdirectedRequest}, status, header)
+	}
+	require.EqualValues(t, 1, in.served.Load())
+	status, _ = in.post(t, "", "x")
+	require.Equal(t, http.StatusOK, status)
+}
+
 func TestRouteForwardsRequestsToThePartitionOwner(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c := open(t, cluster.Config())

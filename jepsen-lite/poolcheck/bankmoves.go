@@ -63,8 +63,8 @@ func (p *bankPool) drainAndReturn(ctx context.Context) error {
 	return err
 }
 
-// expireToken lets the token of the pool's memberships expire. The instances leave the pool, and HAProxy sends them
-// deposits without Trivet-Owner. Their callers retry once the token has been replaced.
+// expireToken lets the token of the pool's memberships expire. The instances leave the pool, and HAProxy refuses
+// the deposits. Their callers retry once the token has been replaced.
 func (p *bankPool) expireToken(ctx context.Context) error {
 	p.round(ctx)
 	old := p.memberToken

@@ -104,8 +104,9 @@ func (s Settings) Write(w io.Writer) error {
 	}
 	return configuration.Execute(w, struct {
 		Settings
-		Sections []section
-	}{s, sections})
+		Sections    []section
+		Undecodable string
+	}{s, sections, undecodable(s.Key)})
 }
 
 // routeAddress returns the address of the socket through which HAProxy sends waiting requests to itself. On
@@ -186,6 +187,10 @@ frontend {{.Name}}:in
 {{- if or $.RetryBroken $.Wait}}
     # A request can be retried only if all of it is in the buffer.
     http-request wait-for-body time 10s if { req.hdr_val(content-length) 1:8192 }
+{{- end}}
+{{- with $.Undecodable}}
+    # A key with invalid percent-encoding has no partition.
+    http-request deny deny_status 400 if {{.}}
 {{- end}}
 {{- if $.Wait}}
     use_backend {{.Name}}:wait if { {{$.Key}} -m len gt 0 }
@@ -299,6 +304,8 @@ backend {{.Name}}
     http-request tarpit deny_status 425 if { var(txn.pass),add(5),mod(6) gt 0 }
 {{- end}}
 {{- end}}
+    # Without an owner, nothing would guard the request's writes.
+    http-request deny deny_status 503 if keyed !{ var(txn.owner) -m found }
     http-request set-header Trivet-Owner {{.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }
     use-server %[var(txn.owner),field(1,:)] if { var(txn.owner) -m found }
 {{- end}}

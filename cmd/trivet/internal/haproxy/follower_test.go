@@ -210,6 +210,11 @@ func TestRequestsAreRoutedToThePartitionOwner(t *testing.T) {
 			require.Equal(t, "a body "+guard+" ", said)
 		}
 	}
+	expectRefusal := func() {
+		t.Helper()
+		status, _ := b.get("/", "X-Key", "a", "Trivet-Owner", "p/67=1")
+		require.Equal(t, "503 Service Unavailable", status)
+	}
 	f.tell(exists, x.key("ready"), y.key("ready"), owned("x", 7))
 	expect("x", "p/67=7")
 	f.tell(owned("yy", 8))
@@ -218,12 +223,12 @@ func TestRequestsAreRoutedToThePartitionOwner(t *testing.T) {
 	f.tell(y.key("draining"))
 	expect("yy", "p/67=8")
 	f.tell(Key{Name: fmt.Sprint("partitions/", partition)})
-	expect("x", "")
+	expectRefusal()
 
 	// Recreate the pool with ten partitions, without changing the configuration.
 	f.tell(owned("x", 9))
 	f.tell(Key{Name: "settings"})
-	expect("x", "")
+	expectRefusal()
 	f.tell(Key{"settings", []byte(`{"partitions":10}`)},
 		Key{fmt.Sprint("partitions/", 0xe8b7be43%10), []byte(`{"owner":"yy","token":10,"state":"owned"}`)})
 	expect("yy", "p/7=10")

@@ -32,7 +32,7 @@ var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 const replaceFrom = 64
 
 // ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot. Their
-// requests first wait for an owner if holds is set, and then go to any instance, which can forward them.
+// requests first wait for an owner if holds is set, and then get status 503.
 func ownersOf(p *pool, to plan, holds bool) owners {
 	m := make(owners, len(p.owners)+1)
 	if holds {

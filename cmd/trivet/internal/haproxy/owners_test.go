@@ -40,6 +40,33 @@ func TestAnOwnershipTokenReachesOnlyThePartitionOwner(t *testing.T) {
 	require.Contains(t, f.log.String(), "a ready instance receives no requests")
 }
 
+func TestARequestWithAKeyReachesNoInstanceWhileItHasNoOwner(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Settings){
+		"plain":    func(*Settings) {},
+		"waiting":  func(s *Settings) { s.Wait = true },
+		"retrying": func(s *Settings) { s.RetryBroken = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := startBalancer(t, func(s *Settings) { s.Key = "urlp(k)"; change(s) })
+			x := startBackend(t, "x")
+			f := b.follow()
+			f.tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+			require.Contains(t, await(t, b.begin("/?k=a")), "x: a body p/67=7")
+			require.Contains(t, await(t, b.begin("/?k=a%zz")), "400 Bad request")
+
+			f.tell(x.gone(), Key{Name: "partitions/67"}) // x has expired, but still serves
+			require.Contains(t, await(t, b.begin("/?k=a")), "503 Service Unavailable")
+			for _, keyless := range []string{"/", "/?k=", "/?other=%zz"} {
+				require.Contains(t, await(t, b.begin(keyless)), "x: a body", keyless)
+			}
+
+			f.tell(x.key("ready"), x.owning("a", 8, "owned"))
+			require.Contains(t, await(t, b.begin("/?k=a")), "x: a body p/67=8")
+		})
+	}
+}
+
 func TestPercentEncodingDoesNotChangeARoutingKeysPartition(t *testing.T) {
 	t.Parallel()
 	for expression, spellings := range map[string][][]string{
