@@ -132,7 +132,7 @@ func (p *bankPool) start(ctx context.Context) (*procgroup.Instance, error) {
 	in := &procgroup.Instance{Address: loopback(p.nextPort)}
 	name := p.name + "-" + strconv.Itoa(p.nextPort)
 	p.nextPort++
-	env, mode := []string{"TRIVET_TOKEN=" + p.token}, []string{"--health=/healthz"}
+	env, mode := []string{"TRIVET_TOKEN=" + p.token}, []string{}
 	if p.joins {
 		env, mode = []string{"TRIVET_TOKEN_FILE=" + p.tokenFile(), "SERVICEB_TRIVET_TOKEN=" + p.memberToken}, []string{"--joins"}
 	}

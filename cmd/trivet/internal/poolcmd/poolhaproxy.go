@@ -60,7 +60,7 @@ not running.`,
 	flags.BoolVar(&h.print, "print-config", false, "print an HAProxy configuration and exit")
 	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: listen address; further pools use consecutive ports")
 	flags.IntVar(&h.slots, "slots", 64, "with --print-config: maximum number of instances per pool")
-	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: health check path")
+	flags.StringVar(&h.health, "health", defaultHealthPath, "with --print-config: health check path")
 	flags.DurationVar(&h.healthTimeout, "health-timeout", defaultHealthTimeout, "with --print-config: time limit for one health check")
 	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: request header that contains the routing key")
 	flags.StringVar(&h.key, "key", "", "with --print-config: HAProxy expression for the routing key, such as path,field(3,/)")

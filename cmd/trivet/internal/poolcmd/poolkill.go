@@ -42,12 +42,13 @@ func (r *poolRun) awaitLastingHang(ctx context.Context) <-chan struct{} {
 	return lasts
 }
 
-// clusterServes reports whether the cluster serves this instance a linearizable read.
+// clusterServes reports whether the cluster responds to a linearizable read. A denial counts, or an expired token
+// would excuse every hang.
 func (r *poolRun) clusterServes(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
 	defer cancel()
 	_, err := r.client.Get(ctx, r.key())
-	return err == nil || errors.Is(err, client.ErrNotFound)
+	return err == nil || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrDenied)
 }
 
 // hangWatch tells a command that stays hung from one that is starting, drained, or waiting for the cluster.

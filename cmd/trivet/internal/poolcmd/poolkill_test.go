@@ -158,3 +158,19 @@ func TestTheInstanceIsFollowedAgainAfterItsWatchWasDenied(t *testing.T) {
 	require.True(t, denied.Load())
 	require.True(t, seen)
 }
+
+func TestAnExpiredTokenDoesNotExcuseAHang(t *testing.T) {
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusUnauthorized)
+		io.WriteString(w, `{"status":401,"code":"unauthenticated","outcome":"not_applied"}`)
+	}))
+	t.Cleanup(member.Close)
+	c, err := client.Open(t.Context(), client.Config{Endpoints: []string{member.URL}})
+	require.NoError(t, err)
+	defer c.Close()
+	r := &poolRun{client: c, pool: "p", id: "a"}
+	require.Eventually(t, func() bool { return r.clusterServes(t.Context()) }, 10*time.Second, time.Millisecond)
+	member.Close()
+	require.False(t, r.clusterServes(t.Context()))
+}

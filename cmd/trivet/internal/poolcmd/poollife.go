@@ -236,8 +236,8 @@ func (l *poolLife) awaitHealthy(ctx context.Context) error {
 	return nil
 }
 
-// awaitHang returns a channel that is closed once the command has failed its health checks for --hung. Checking
-// stops when ctx is done, and is disabled if --hung is 0.
+// awaitHang returns a channel that is closed once the command has failed its health checks for --hung. A busy
+// command has not failed. Checking stops when ctx is done, and is disabled if --hung is 0.
 func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	hangs := make(chan struct{})
 	if l.run.hung == 0 {
@@ -253,7 +253,7 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 			check, cancel := context.WithTimeout(ctx, max(l.run.hung-time.Since(last), connect.ResponseTimeout))
 			err := l.run.checkHealth(check)
 			cancel()
-			if err == nil {
+			if err == nil || errors.Is(err, errBusy) {
 				last = time.Now()
 			} else if time.Since(last) >= l.run.hung {
 				close(hangs)

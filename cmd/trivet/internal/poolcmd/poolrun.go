@@ -2,15 +2,15 @@ package poolcmd
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -24,9 +24,6 @@ import (
 	"trivet/store"
 )
 
-// defaultHealthTimeout is shared by run and the HAProxy configuration, so that they agree on what is healthy.
-const defaultHealthTimeout = 5 * time.Second
-
 func newPoolRun() *cobra.Command {
 	var r poolRun
 	cmd := &cobra.Command{
@@ -38,14 +35,17 @@ as systemd to restart it.
 
 SIGTERM and SIGINT drain the instance first: CMD receives the signal after its
 partitions are released and load balancers have stopped routing to it. A second
-signal is forwarded immediately.
+signal is forwarded immediately. SIGINT reaches CMD's whole process group, as
+Ctrl-C does. Other signals reach only CMD, and the processes that it leaves
+behind receive SIGTERM.
 
-CMD is healthy when --health returns 2xx or, without that flag, when it accepts
-connections. Prefer --health, because a hung process still accepts connections.
+CMD is healthy when --health returns 2xx. Without that flag, any response to
+GET /healthz will do, and a service that does not speak HTTP only has to close
+the connections that its callers have closed.
 
-With --kill-hung, a CMD that has not responded to --health for twice --hung is
-killed, and the exit status is 1. That does not happen before CMD has first been
-healthy, while it is drained, or while the cluster is unavailable.
+With --kill-hung, a CMD that has not responded for twice --hung is killed, and
+the exit status is 1. That does not happen before CMD has first been healthy,
+while it is drained, or while the cluster is unavailable.
 
 CMD receives TRIVET_POOL, TRIVET_POOL_INSTANCE (its ID) and TRIVET_ENDPOINTS in
 its environment. If this process is killed, so are CMD and the processes that it
@@ -54,7 +54,7 @@ started, and the instance expires after the pool's TTL.
 If the pool does not exist, or another instance has the same ID or has replaced
 this one, CMD is terminated and the exit status is 1.`,
 		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz -- ./carts
-  trivet pool run carts --address 127.0.0.1:9001 --health /healthz -- npm start`,
+  trivet pool run carts --address 127.0.0.1:9001 -- npm start`,
 		Args: cli.TakesCommand,
 	}
 	flags := cmd.Flags()
@@ -111,10 +111,13 @@ type poolRun struct {
 	joins, killHung, drainGiven     bool
 	start, hung, linger             time.Duration
 	drain, timeout, healthTimeout   time.Duration
-	// passedCheck is set once the command has passed a check of --health.
+	// passedCheck is set once the command has passed a check by responding to it.
 	passedCheck atomic.Bool
-	// respondedAt is when a check of --health last got a response. It is set before passedCheck.
+	// respondedAt is when a check last got a response, or found the command busy. It is set before passedCheck.
 	respondedAt atomic.Pointer[time.Time]
+	// speaksHTTP and saidSilent belong to checkResponds.
+	speaksHTTP atomic.Bool
+	saidSilent sync.Once
 }
 
 func (r *poolRun) instance() client.Instance {
@@ -145,8 +148,8 @@ func (r *poolRun) check(pool string) error {
 	if r.health != "" && !strings.HasPrefix(r.health, "/") {
 		return cli.Failf(cli.ExitUsage, "--health: %q is not a path such as /healthz", r.health)
 	}
-	if r.killHung && (r.health == "" || r.hung == 0) {
-		return cli.Failf(cli.ExitUsage, "--kill-hung needs --health, and a --hung other than 0s, to detect a hang")
+	if r.killHung && r.hung == 0 {
+		return cli.Failf(cli.ExitUsage, "--kill-hung needs a --hung other than 0s to detect a hang")
 	}
 	if r.pool = pool; r.id == "" {
 		r.id = r.address
@@ -158,8 +161,9 @@ func (r *poolRun) check(pool string) error {
 // rejects the instance, run terminates the command and returns the reason. A canceled ctx means that a signal
 // arrived before the command started.
 func (r *poolRun) run(ctx context.Context) (int, error) {
-	signals := make(chan os.Signal, len(proc.ForwardedSignals))
-	signal.Notify(signals, proc.ForwardedSignals...)
+	forwarded := slices.Concat(proc.ForwardedSignals, []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH})
+	signals := make(chan os.Signal, len(forwarded))
+	signal.Notify(signals, forwarded...)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil {
 		return 0, cli.Failf(cli.ExitUnserved, "pool %s: interrupted", r.pool)
@@ -167,9 +171,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	// From here on, signals are handled by the loop below, and must not cancel the membership.
 	running, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
-	probe, cancel := context.WithTimeout(running, connect.ResponseTimeout)
-	defer cancel()
-	if r.checkHealth(probe) == nil {
+	if r.addressServes(running) {
 		return 0, cli.Failf(cli.ExitUsage, "another process is already serving at %s: stop it or choose another address", r.address)
 	}
 	// The thread that starts the command must live as long as the command (see proc.ChildStarter).
@@ -179,9 +181,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 		return 0, cli.Failf(cli.ExitUsage, "%v", err)
 	}
 	defer r.StartWatchdog()()
-	if r.health == "" && !r.joins && r.hung > 0 {
-		r.say("warning: without --health, a hang is not detected, and a hung command keeps its partitions")
-	}
+	defer r.StartReaper()()
 	exit := make(chan error, 1)
 	go func() { exit <- r.Cmd.Wait() }()
 
@@ -195,7 +195,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	last := syscall.SIGTERM // the signal that ends the command
 	end := func() {
 		drained, refused, hangs = nil, nil, nil
-		r.Signal(last)
+		r.forward(last)
 		r.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
 		if kill == nil {
 			kill, killAt = time.After(r.Grace), time.Now().Add(r.Grace)
@@ -207,7 +207,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 			ended()
 			refusal := <-membership.over
 			if kill != nil && last == syscall.SIGTERM {
-				r.AwaitRest(killAt)
+				r.StopRest(killAt)
 			} else {
 				r.EndRest(kill == nil)
 			}
@@ -218,7 +218,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 			case refusal != nil:
 				return 0, refusal
 			case killedHung:
-				return 0, cli.Failf(cli.ExitNo, "pool %s: the command was killed, because it did not respond to GET %s for %v", r.pool, r.health, r.killAfter())
+				return 0, cli.Failf(cli.ExitNo, "pool %s: the command was killed, because it did not respond to %s for %v", r.pool, r.checkName(), r.killAfter())
 			case kill == nil && !membership.wasHealthy.Load():
 				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command exited before responding at %s, with exit status %d", r.pool, r.address, status)
 			}
@@ -226,7 +226,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 		case s := <-signals:
 			switch s := s.(syscall.Signal); {
 			case s != syscall.SIGTERM && s != syscall.SIGINT:
-				r.Signal(s) // the command may handle it without exiting
+				r.forward(s) // the command may handle it without exiting
 			case drained != nil || kill != nil:
 				last = s
 				end()
@@ -246,36 +246,13 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	}
 }
 
-// checkHealth runs one health check: a GET of --health, or else a TCP connect.
-func (r *poolRun) checkHealth(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.healthTimeout)
-	defer cancel()
-	if r.health == "" {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.address)
-		if err == nil {
-			conn.Close()
-		}
-		return err
+// forward delivers a signal as the command would receive it without this process. A service stops or reloads its own
+// workers, so they must not get the signal. SIGINT is the exception: a terminal sends it to the whole group, and
+// a shell that receives it keeps waiting for its child.
+func (r *poolRun) forward(s syscall.Signal) {
+	if s == syscall.SIGINT {
+		r.Signal(s)
+		return
 	}
-	raw := connect.NewRawClient(connect.Credentials{})
-	// A redirect fails the check, but shows that the command is not hung.
-	raw.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	status, _, err := raw.Do(ctx, http.MethodGet, "http://"+r.address+r.health, nil)
-	if err != nil {
-		return err
-	}
-	r.respondedAt.Store(new(time.Now()))
-	if status/100 != 2 {
-		return statusError{r.health, status}
-	}
-	r.passedCheck.Store(true)
-	return nil
+	_ = r.Cmd.Process.Signal(s) // Wait reports that the command has exited
 }
-
-// statusError is a health check that got a response other than 2xx.
-type statusError struct {
-	path   string
-	status int
-}
-
-func (e statusError) Error() string { return fmt.Sprintf("GET %s: status %d", e.path, e.status) }

@@ -48,11 +48,23 @@ func (c *GroupCommand) EndRest(finish bool) {
 	endGroup(id, c.Grace)
 }
 
-// AwaitRest is like EndRest, for a group that has already received SIGTERM. It sends no second SIGTERM, which
-// makes many services abort their graceful shutdown, and kills the group at the deadline.
-func (c *GroupCommand) AwaitRest(deadline time.Time) {
-	run := func() bool { return groupRuns(c.Cmd.Process.Pid) }
-	if !awaitEnd(run, time.Until(deadline)) {
+// StopRest terminates the remaining processes in the group after the command has exited on SIGTERM, and kills them at
+// the deadline. Each process gets one SIGTERM, once its parent has exited. A service under a wrapper can thus stop its
+// own workers.
+func (c *GroupCommand) StopRest(deadline time.Time) {
+	id := c.Cmd.Process.Pid
+	run := func() bool { return groupRuns(id) }
+	signaled := map[int]bool{}
+	stopRoots := func() bool {
+		for _, pid := range groupRoots(id) {
+			if !signaled[pid] {
+				signaled[pid] = true
+				_ = syscall.Kill(pid, syscall.SIGTERM)
+			}
+		}
+		return run()
+	}
+	if !awaitEnd(stopRoots, time.Until(deadline)) {
 		c.Signal(syscall.SIGKILL)
 		awaitEnd(run, killTime)
 	}

@@ -3,7 +3,9 @@ package proc
 import (
 	"bytes"
 	"os"
+	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -14,11 +16,16 @@ import (
 // processStat is the part of /proc/PID/stat that is used here, see proc_pid_stat(5).
 type processStat struct {
 	pid, parent, group, session int
+	zombie                      bool
 }
 
 // runningProcesses lists all processes except zombies, which may never be reaped: PID 1 of many containers does
 // not call wait.
-func runningProcesses() (list []processStat) {
+func runningProcesses() []processStat {
+	return slices.DeleteFunc(allProcesses(), func(p processStat) bool { return p.zombie })
+}
+
+func allProcesses() (list []processStat) {
 	places, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, place := range places {
 		b, err := os.ReadFile(place)
@@ -28,13 +35,14 @@ func runningProcesses() (list []processStat) {
 		// The command name is in parentheses and may contain any byte. It is followed by the state, parent,
 		// group and session.
 		fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-		if len(fields) < 4 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
+		if len(fields) < 4 {
 			continue
 		}
 		number := func(b []byte) int { n, _ := strconv.Atoi(string(b)); return n }
 		list = append(list, processStat{
 			pid:    number([]byte(filepath.Base(filepath.Dir(place)))),
 			parent: number(fields[1]), group: number(fields[2]), session: number(fields[3]),
+			zombie: fields[0][0] == 'Z' || fields[0][0] == 'X',
 		})
 	}
 	return list
@@ -51,6 +59,47 @@ func groupRuns(id int) bool {
 		}
 	}
 	return false
+}
+
+// groupRoots returns the group's running processes whose parent is not one of them.
+func groupRoots(id int) (pids []int) {
+	parents := map[int]int{}
+	for _, p := range runningProcesses() {
+		if p.group == id {
+			parents[p.pid] = p.parent
+		}
+	}
+	for pid, parent := range parents {
+		if _, inGroup := parents[parent]; !inGroup {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// StartReaper reaps orphans until stop is called, if this process is PID 1 and so inherits them. It leaves the started
+// command to Cmd.Wait.
+func (c *GroupCommand) StartReaper() (stop func()) {
+	if os.Getpid() != 1 {
+		return func() {}
+	}
+	exited, done := make(chan os.Signal, 1), make(chan struct{})
+	signal.Notify(exited, syscall.SIGCHLD)
+	go func() {
+		defer close(done)
+		for open := true; open; _, open = <-exited {
+			for _, p := range allProcesses() {
+				if p.zombie && p.parent == 1 && p.pid != c.Cmd.Process.Pid {
+					_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil)
+				}
+			}
+		}
+	}()
+	return func() {
+		signal.Stop(exited)
+		close(exited)
+		<-done
+	}
 }
 
 // AdoptOrphans makes this process the parent of orphans among its descendants, so that EndOrphans

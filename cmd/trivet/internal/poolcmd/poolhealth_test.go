@@ -1,0 +1,137 @@
+package poolcmd
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// startService serves one connection at a time, and returns a poolRun without --health for it.
+func startService(t *testing.T, serve func(net.Conn)) *poolRun {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	var serving sync.WaitGroup
+	t.Cleanup(func() {
+		l.Close()
+		serving.Wait()
+	})
+	serving.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			serve(conn)
+			conn.Close()
+		}
+	})
+	r := &poolRun{address: l.Addr().String(), healthTimeout: time.Second}
+	r.Log = io.Discard
+	return r
+}
+
+// respond reads a request, and responds with the status.
+func respond(status int) func(net.Conn) {
+	return func(conn net.Conn) {
+		if _, err := http.ReadRequest(bufio.NewReader(conn)); err == nil {
+			(&http.Response{StatusCode: status, ProtoMajor: 1}).Write(conn)
+		}
+	}
+}
+
+func TestTheDefaultCheckPassesAnyServiceUntilItHangs(t *testing.T) {
+	for name, serve := range map[string]func(net.Conn){
+		"a health route":    respond(http.StatusOK),
+		"no health route":   respond(http.StatusNotFound),
+		"no GET":            respond(http.StatusNotImplemented),
+		"a greeting":        func(conn net.Conn) { io.WriteString(conn, "220 ready\r\n") },
+		"an echo":           func(conn net.Conn) { io.Copy(conn, conn) },
+		"a silent protocol": func(conn net.Conn) { io.Copy(io.Discard, conn) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var running sync.Mutex
+			r := startService(t, func(conn net.Conn) {
+				running.Lock()
+				defer running.Unlock()
+				serve(conn)
+			})
+			passes := func() bool { return r.checkHealth(t.Context()) == nil && r.passedCheck.Load() }
+			for range 3 {
+				require.Eventually(t, passes, time.Minute, time.Millisecond)
+			}
+			running.Lock()
+			err := r.checkHealth(t.Context())
+			running.Unlock()
+			require.Error(t, err)
+			require.NotErrorIs(t, err, errBusy)
+			require.Eventually(t, passes, time.Minute, time.Millisecond)
+		})
+	}
+}
+
+func TestTheDefaultCheckDetectsStuckHandlersInAServerThatStillReads(t *testing.T) {
+	t.Parallel()
+	var stuck atomic.Bool
+	r := startService(t, func(conn net.Conn) {
+		if stuck.Load() {
+			io.Copy(io.Discard, conn)
+		}
+		respond(http.StatusNotFound)(conn)
+	})
+	r.healthTimeout = time.Minute
+	require.NoError(t, r.checkHealth(t.Context()))
+	stuck.Store(true)
+	r.healthTimeout = 100 * time.Millisecond
+	require.Error(t, r.checkHealth(t.Context()))
+}
+
+func TestAServiceThatHasNeverReactedToACheckIsNotHung(t *testing.T) {
+	t.Parallel()
+	r := startService(t, func(net.Conn) { <-t.Context().Done() })
+	for range 2 {
+		require.NoError(t, r.checkHealth(t.Context()))
+	}
+	require.False(t, r.passedCheck.Load())
+}
+
+// The kernel's queues are real, so this test cannot use virtual time.
+func TestACheckBehindABacklogFailsAsBusyOnlyWhileTheBacklogAdvances(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc/net/tcp")
+	}
+	t.Parallel()
+	var hang, hung atomic.Bool
+	r := startService(t, func(conn net.Conn) {
+		conn.Read(make([]byte, 1024))
+		work := time.After(200 * time.Millisecond)
+		if hang.Load() {
+			work = nil
+			hung.Store(true)
+		}
+		select {
+		case <-work:
+		case <-t.Context().Done():
+		}
+	})
+	r.health, r.healthTimeout = "/healthz", 2*time.Second
+	for range 100 {
+		conn, err := net.Dial("tcp", r.address)
+		require.NoError(t, err)
+		defer conn.Close()
+		_, err = io.WriteString(conn, "GET /report HTTP/1.0\r\n\r\n")
+		require.NoError(t, err)
+	}
+	require.ErrorIs(t, r.checkHealth(t.Context()), errBusy)
+	require.NotNil(t, r.respondedAt.Load())
+
+	hang.Store(true)
+	require.Eventually(t, hung.Load, time.Minute, time.Millisecond)
+	err := r.checkHealth(t.Context())
+	require.Error(t, err)
+	require.NotErrorIs(t, err, errBusy)
+}

@@ -1,0 +1,11 @@
+//go:build !linux
+
+package proc
+
+import (
+	"context"
+	"time"
+)
+
+// AwaitQueueProgress returns false, because it needs Linux's table of connections.
+func AwaitQueueProgress(context.Context, string, time.Duration) bool { return false }
