@@ -55,9 +55,9 @@ func TestLoadWritesNothingIfItsFileHasARowThatNoClusterAccepts(t *testing.T) {
 	}
 }
 
-func TestAFailedLoadReportsHowManyKeysItWrote(t *testing.T) {
+func TestLoadWritesNothingIfAPipeHasAnInvalidRow(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	status, said, keys := loadInto(t, cluster, "-", around(oversizedKey))
 	require.Equal(t, cli.ExitUsage, status, said)
-	require.Contains(t, said, fmt.Sprintf("; %d keys were loaded; once that is corrected", keys))
+	require.Zero(t, keys)
 }

@@ -147,18 +147,19 @@ func TestSyncConvergesOnASecuredClusterDespiteInterruptions(t *testing.T) {
 		for range 4 {
 			table.edit()
 			want := table.export(t, filepath.Join(dir, "rows"), prefix)
+			sync := []string{"--sync", "--yes", "--expect-rows", fmt.Sprint(len(want))}
 			compare(cli.ExitNo, differencesFrom(t, c, prefix, want))
 			for range table.IntN(4) {
-				cmd, left := load("write", "--sync", "--yes"), strings.Count(differencesFrom(t, c, prefix, want), "\n")
+				cmd, left := load("write", sync...), strings.Count(differencesFrom(t, c, prefix, want), "\n")
 				interruptAfter(t, c, prefix, cmd, 1+int(table.Float64()*float64(left)), []os.Signal{os.Kill, os.Interrupt}[table.IntN(2)])
 				if differencesFrom(t, c, prefix, want) != "" {
 					require.False(t, cmd.ProcessState.Success(), "seed %d", seed)
 					interrupted++
 				}
 			}
-			out, err := load("write", "--sync", "--yes").CombinedOutput()
+			out, err := load("write", sync...).CombinedOutput()
 			if strings.Contains(string(out), "changed after it was compared") { // a killed process still had a write in flight
-				out, err = load("write", "--sync", "--yes").CombinedOutput()
+				out, err = load("write", sync...).CombinedOutput()
 			}
 			require.NoError(t, err, "seed %d: %s", seed, out)
 			require.Empty(t, differencesFrom(t, c, prefix, want), "seed %d", seed)

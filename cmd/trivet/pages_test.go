@@ -69,7 +69,7 @@ var pages = []page{
 	{file: "docs/sql.md", afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
-		"$ export_users && load_users --sync":        {before: "write_after_the_copy"},
+		"$ export_users && load_users --sync":        {before: "refuse_partial_sources; write_after_the_copy"},
 		"$ rows=":                                    {before: "write_after_catching_up"},
 		"trivet put ids/":                            {before: "check_the_redis_keys"},
 		"trivet export users/":                       {before: "write_after_the_switch; go_back_wrongly"},
@@ -115,6 +115,7 @@ var pages = []page{
 	{file: "docs/restore-a-prefix.md", begins: `. "$TESTDATA/machines.sh"; . "$TESTDATA/audit.sh"; audited_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
 		"$ jq ":                                {before: "delete_through_a_follower"},
 		"trivet get ":                          {after: "trivet get carts/ann | cmp - cart"},
+		"trivet export carts/":                 {before: "trivet delete carts/bob", after: `[ "$(trivet get carts/bob)" = pears ]`},
 		"trivet restore --from":                {before: "lose_the_prefix_and_its_history"},
 		"trivet load keys.jsonl --if-absent\n": {after: `trivet get carts/ann | cmp - cart && [ "$(trivet get carts/bob)" = newer ]`},
 	}},

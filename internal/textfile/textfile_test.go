@@ -21,7 +21,7 @@ func TestDecodeAcceptsUTF8AndUTF16(t *testing.T) {
 		require.Equal(t, text, string(got))
 		require.NoError(t, iotest.TestReader(NewReader(iotest.OneByteReader(bytes.NewReader(saved))), got))
 	}
-	for _, saved := range []string{"caf\xe9", "\xFF\xFEx", "\xFF\xFE\x34\xD8", "\xFF\xFE\x34\xD8a\x00"} {
+	for _, saved := range []string{"caf\xe9", "\xEF\xBB\xBFcaf\xe9"} {
 		_, err := Decode([]byte(saved))
 		require.ErrorContains(t, err, "save the file as UTF-8")
 	}

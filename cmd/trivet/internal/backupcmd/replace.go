@@ -89,7 +89,7 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 		return cli.WithStatus(cli.ExitUnserved, err)
 	}
 	if keys, _ := info.Overdue(uint64(time.Now().UnixMilli())); keys > 0 {
-		fmt.Fprintf(stderr, "trivet: to copy the overdue keys while the history has them, by default for five minutes: trivet export PREFIX --revision %d\n", r.Revision)
+		fmt.Fprintf(stderr, "trivet: to copy the overdue keys while the history has them, by default for five minutes: trivet export PREFIX --leased --revision %d\n", r.Revision)
 	}
 	tokensErr := saved.add(ctx, stderr, c, tokens.add)
 	if err := printRestored(cmd.OutOrStdout(), f.JSON, r); tokensErr == nil {

@@ -174,7 +174,7 @@ func TestRestoreDoesNotBringBackRevokedTokens(t *testing.T) {
 
 func TestKeysThatExpireOnRestoreCanBeExportedAtThePrintedRevision(t *testing.T) {
 	s := newSite(t)
-	notice := regexp.MustCompile(`trivet export PREFIX --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
+	notice := regexp.MustCompile(`trivet export PREFIX --leased --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
 	require.NotNil(t, notice)
 	rows, _ := s.must(loadcmd.NewExport(), "a")
 	require.Empty(t, rows)

@@ -19,6 +19,8 @@ type Entry struct {
 	Key []byte
 	// Row identifies the row. It is not negative, and grows with the position in the input. Several rows can share a Line.
 	Row, Line int64
+	// Sum is a hash of the row, by which the caller can recognize an exact repetition.
+	Sum int64
 }
 
 func compare(a, b Entry) int { return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Row, b.Row)) }
@@ -27,7 +29,7 @@ const (
 	// defaultMemoryBytes is the size of the entries sorted in memory at a time, and of all merge buffers together.
 	defaultMemoryBytes = 8 << 20
 	// entryBytes is the memory that an entry uses in addition to its key.
-	entryBytes = 48
+	entryBytes = 56
 )
 
 // Finder collects keys and reports those that repeat. The zero value is ready to use; call Close when done.
@@ -77,6 +79,7 @@ func (f *Finder) spill() (err error) {
 	for _, e := range f.pending {
 		b := binary.AppendVarint(out.AvailableBuffer(), e.Row)
 		b = binary.AppendVarint(b, e.Line)
+		b = binary.AppendVarint(b, e.Sum)
 		b = binary.AppendVarint(b, int64(len(e.Key)))
 		_, _ = out.Write(append(b, e.Key...)) // Flush returns the error
 	}
@@ -200,7 +203,7 @@ type run struct {
 
 func (r *run) next() (err error) {
 	var length int64
-	for _, n := range []*int64{&r.head.Row, &r.head.Line, &length} {
+	for _, n := range []*int64{&r.head.Row, &r.head.Line, &r.head.Sum, &length} {
 		if *n, err = binary.ReadVarint(r.in); err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 	"trivet/store"
 )
 
-// exportedKey is one line of Export's output, in the format that readJSON reads.
+// exportedKey is one line of Export's output, in the format that Read reads.
 type exportedKey struct {
 	Key     *string `json:"key,omitempty"`
 	Key64   []byte  `json:"key64,omitempty"`

@@ -16,9 +16,11 @@ import (
 // maxLineBytes leaves ample room for the largest key and value with every byte escaped.
 const maxLineBytes = 256 << 20
 
-// readJSON reads JSON Lines in the HTTP API's item format.
-func readJSON(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) error {
-	for ; ; line++ {
+// Read calls visit for each line of JSON Lines in the HTTP API's item format, and stops at the first error. visit may
+// retain the pair. Empty lines are ignored.
+func Read(r io.Reader, visit func(Pair) error, warn WarnFunc) error {
+	in := bufio.NewReaderSize(r, 1<<20)
+	for line := 1; ; line++ {
 		text, err := readLine(in)
 		if text = bytes.TrimSpace(text); len(text) > 0 {
 			p, err := parseItem(text, line, warn)
@@ -57,7 +59,11 @@ const expectedItem = "expected one object per line, as written by trivet list --
 // exportKeyColumn is the key column of trivet export, by which its files are recognized.
 const exportKeyColumn = "trivet_key"
 
-const exportHint = "to load the output of trivet export, use --key '{" + exportKeyColumn + "}'"
+// ConsulFilter converts the output of consul kv export.
+const ConsulFilter = `jq -c '.[] | {key, value64: (.value // "")}'`
+
+// ExportHint is the advice for a file of trivet export that is read as keys and values.
+const ExportHint = "to load the output of trivet export, use --key '{" + exportKeyColumn + "}'"
 
 func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	text, err := jsonobj.Compact(text)
@@ -86,11 +92,9 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		}
 	}
 	if hasFlags && len(it.Value) > 0 && isBase64(it.Value) {
-		warn(line, "kept a value that looks like base64 as text: if Consul wrote the file, convert the original with "+consulFilter)
+		return Pair{}, errors.New("the value looks like base64: if Consul wrote the file, convert the original with " + ConsulFilter + `; otherwise remove the field "flags"`)
 	}
-	if it.zeroTTL && it.ExpiresAt.IsZero() {
-		warn(line, "a ttl of 0 is read as no TTL: Redis reports 0 for a key that is about to expire, so remove such lines if Redis wrote them, and otherwise write -1")
-	}
+	it.ZeroTTL = it.ZeroTTL && it.ExpiresAt.IsZero()
 	if it.Key == nil {
 		it.Key = it.key64
 	}
@@ -104,7 +108,7 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	}
 	switch {
 	case len(it.Key) == 0 && exported:
-		return Pair{}, errors.New("missing key: " + exportHint)
+		return Pair{}, errors.New("missing key: " + ExportHint)
 	case len(it.Key) == 0:
 		return Pair{}, errors.New("missing key: " + expectedItem)
 	case it.Value == nil:
@@ -122,7 +126,6 @@ func isBase64(text []byte) bool {
 type item struct {
 	Pair
 	key64, value64, document []byte
-	zeroTTL                  bool
 }
 
 func (it *item) set(name string, value []byte) (known bool, err error) {
@@ -150,7 +153,7 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		err = decode(&it.Lease, "a lease ID")
 	case name == "ttl":
 		text := jsonobj.Unquote(value)
-		if it.zeroTTL = text == "0"; text != "" && text != "0s" && !it.zeroTTL {
+		if it.ZeroTTL = text == "0"; text != "" && text != "0s" && !it.ZeroTTL {
 			it.TTL, err = ParseTTL(text)
 		}
 	case name == "trivet_expires_at":

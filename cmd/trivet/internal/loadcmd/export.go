@@ -36,6 +36,9 @@ into a formula, number or date, and integers of more than 15 digits. Without
 removes them even after a spreadsheet has saved the file. Use raw-csv for a
 database or a program.
 
+With --revision, the export fails at a key whose TTL or expiry time has since
+ended or been replaced, because the history does not keep it.
+
 The output is complete only if the exit status is 0.`,
 		Example: `  trivet export users/ >users.jsonl
   trivet export users/ --format csv >users.csv
@@ -47,6 +50,8 @@ The output is complete only if the exit status is 0.`,
 	cli.NotFromEnv(cmd, "columns")
 	revision := cmd.Flags().Uint64("revision", 0, "export the state as of this revision")
 	cli.NotFromEnv(cmd, "revision")
+	leased := cmd.Flags().Bool("leased", false, "with --revision: export keys whose expiry is no longer known, as permanent keys")
+	cli.NotFromEnv(cmd, "leased")
 	f := connect.AddConnectionFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("revision") && *revision == 0 {
@@ -70,6 +75,7 @@ The output is complete only if the exit status is 0.`,
 			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
 			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
 			c:      c,
+			leased: *leased,
 			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
@@ -89,8 +95,8 @@ type export struct {
 	w      rowfile.Writer
 	log    loadLog
 	c      *client.Client
-	// undated counts the keys, in an export of an earlier revision, whose expiry time is no longer known.
-	undated int64
+	// leased allows keys, in an export of an earlier revision, whose expiry time is no longer known.
+	leased bool
 }
 
 // findColumns sets the output columns to the selected ones. If none are selected, a CSV export takes an extra
@@ -111,7 +117,7 @@ func (e *export) findColumns(ctx context.Context, selected []string) error {
 	}
 	hasTTL := false
 	_, err := e.pass(ctx, "scanned", func(p kvfile.Pair) error {
-		row := rowfile.Fields(p)
+		row := e.w.Fields(p)
 		e.w.MarkHeader = e.w.MarkHeader || e.w.NeedsMarks(row)
 		for _, field := range row {
 			if field.Name == rowfile.TTLColumn {
@@ -132,18 +138,15 @@ func (e *export) run(ctx context.Context) error {
 	if err := e.w.Begin(); err != nil {
 		return err
 	}
-	s, err := e.pass(ctx, "exported", func(p kvfile.Pair) error { return e.w.Write(rowfile.Fields(p)) })
+	s, err := e.pass(ctx, "exported", func(p kvfile.Pair) error { return e.w.Write(e.w.Fields(p)) })
 	if flushErr := e.w.Out.Flush(); err == nil {
 		err = flushErr
 	}
 	if err != nil {
-		return cli.PartlyDone{Err: err, Done: fmt.Sprintf("the output is incomplete, with at most %d of %d rows: export again", s.Done, s.Total)}
+		return cli.PartlyDone{Err: err, Done: fmt.Sprintf("the output is incomplete, with at most %d of %d rows", s.Done, s.Total)}
 	}
 	if unused := e.w.Unused(); e.w.Selected && s.Total > 0 && len(unused) > 0 {
 		e.log.printf("warning: no document has the columns %q", unused)
-	}
-	if e.undated > 0 {
-		e.log.printf("warning: left out the expiry time of %s that expired or changed after that revision", cli.Plural(e.undated, "key"))
 	}
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", cli.Plural(e.w.Marked, "cell"))
@@ -181,7 +184,6 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		return nil
 	}
 	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
-	e.undated = 0
 	err := s.Each(ctx, func(it connect.StreamedItem) error {
 		p := kvfile.Pair{Key: bytesOf(it.Key, it.Key64), Value: bytesOf(it.Value, it.Value64), ExpiresAt: it.ExpiresAt}
 		switch {
@@ -199,10 +201,10 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
 				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
 			}
-		case s.At != 0:
-			e.undated++
-		default:
+		case s.At == 0:
 			p.Lease = it.Lease
+		case !e.leased:
+			return fmt.Errorf("the history lacks the expiry of %.200q, so a load would make it permanent, and a delayed job would never run: use trivet restore --prefix with a backup, or accept that with --leased", p.Key)
 		}
 		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)
 		if batch[0].Lease == 0 || len(batch) == lookupRows || batchBytes >= lookupBytes {

@@ -84,7 +84,7 @@ func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
 		for key := range want {
 			s.put(key, "overwritten")
 		}
-		s.load(0, file, "--key {trivet_key}")
+		s.load(0, file, "--key {trivet_key} --merge")
 		got := s.items()
 		require.Len(t, got, len(want))
 		for key, item := range want {
@@ -93,7 +93,48 @@ func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
 		}
 	}
 	require.Contains(t, s.load(cli.ExitUsage, `{"trivet_key64":"/w==","trivet_value64":"?"}`, "--key {trivet_key}"), "expected base64")
-	require.Contains(t, s.load(0, "trivet_key,a,trivet_value\n\"k\",\"1\",\"\"\n", "--key {trivet_key}"), "in place of the other columns")
+	require.Contains(t, s.load(cli.ExitUsage, "trivet_key,a,trivet_value\n\"k\",\"1\",\"\"\n", "--key {trivet_key}"), "would replace the other columns")
+}
+
+func TestEveryValueReachesTheSelectedColumnsOrFailsTheExport(t *testing.T) {
+	s := newSyncSite(t)
+	for i, value := range []string{"\xff", "text", "{}", "\x00"} {
+		s.put(fmt.Sprint("b/", i), value)
+	}
+	status, _, stderr := exportRows(t, s.cluster.Endpoints()[0], "b/", "--columns", "trivet_key,trivet_value64")
+	require.Equal(t, cli.ExitUnserved, status)
+	require.Contains(t, stderr, `"b/1" has text in trivet_value`)
+	_, file, _ := exportRows(t, s.cluster.Endpoints()[0], "b/", "--format", "raw-csv", "--columns", "trivet_value,trivet_value64")
+	require.Equal(t, []string{`"trivet_value","trivet_value64"`, `,"/w=="`, `"text",`, `"{}",`, `,"AA=="`}, strings.Fields(file))
+	_, file, _ = exportRows(t, s.cluster.Endpoints()[0], "b/3")
+	require.Contains(t, file, `"trivet_value64":"AA=="`)
+}
+
+func TestExportsThatLookLikeOtherFormatsLoadWithoutFlags(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("total", `{"a":"x\\ny","b":"caf\\xc3","c":"NULL","d":",\\N,","e":"a\\\\b"}`)
+	s.put("totals", `{"a":"x\\ny"}`)
+	for _, format := range []string{"jsonl", "csv", "raw-csv"} {
+		for _, prefix := range []string{"total", "totals"} {
+			_, file, _ := exportRows(t, s.cluster.Endpoints()[0], prefix, "--format", format)
+			s.load(0, file, "--key {trivet_key} --dry-run")
+		}
+	}
+}
+
+func TestAnExportFromTheHistoryMakesNoKeyPermanentUnasked(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("s/1", "x", client.WithTTL(time.Hour))
+	at := []string{"s/", "--revision", fmt.Sprint(s.Revision())}
+	status, _, stderr := exportRows(t, s.cluster.Endpoints()[0], at...)
+	require.Zero(t, status, stderr)
+	_, err := s.Delete(t.Context(), "s/1")
+	require.NoError(t, err)
+	status, _, stderr = exportRows(t, s.cluster.Endpoints()[0], at...)
+	require.Equal(t, cli.ExitUnserved, status)
+	require.Contains(t, stderr, "--leased")
+	_, file, _ := exportRows(t, s.cluster.Endpoints()[0], append(at, "--leased")...)
+	require.Equal(t, `{"trivet_key":"s/1","trivet_value":"x"}`+"\n", file)
 }
 
 func TestKeysKeepTheirTTLThroughExportAndLoad(t *testing.T) {

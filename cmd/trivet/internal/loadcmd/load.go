@@ -32,14 +32,24 @@ type loadFlags struct {
 	rows                     rowFlags
 }
 
+// mergesFile reports whether a file may overwrite keys. TRIVET_MERGE may be set for a migration, so it does not count.
+func (f *loadFlags) mergesFile(cmd *cobra.Command) bool {
+	return f.merge && cli.OnCommandLine(cmd, "merge")
+}
+
 // NewLoad returns the load command.
 func NewLoad() *cobra.Command {
 	f := &loadFlags{}
 	cmd := &cobra.Command{
 		Use:   "load [FILE | --from-etcd URL]",
 		Short: "Import keys or table rows from a file, or migrate keys from or to etcd",
-		Long: `Import keys from FILE, or from standard input if FILE is -. Existing keys are
-overwritten unless --if-absent is set.
+		Long: `Import keys from FILE, or from standard input if FILE is -. The whole input is
+validated first. Invalid rows and duplicate keys are reported with their line,
+and nothing is loaded unless --skip-bad-rows is set.
+
+A key that already has another value or expiry is reported and left alone, and
+the exit status is 1. --merge overwrites such keys, and --if-absent skips them.
+An interrupted load is completed by the same command.
 
 With --key, each row of a table becomes a JSON document. The input is CSV with a
 header, PostgreSQL's COPY text, JSON Lines or a JSON array. The dialect is
@@ -47,13 +57,10 @@ detected and printed, and --format overrides it: tsv has no quotes, spreadsheet
 removes the apostrophes that mark text, and mongo converts mongoexport's types.
 In the template, {id} stands for the column id, {id:08} pads it with zeros, and
 {/address/city} is a nested field. CSV columns are text unless --type is set.
-The whole input is validated first. Invalid rows and duplicate keys are reported
-with their line, and nothing is loaded unless --skip-bad-rows is set.
 
 Without --key, the input is either the output of trivet list --json, or CSV with
-two columns and an optional header line "key,value". A file is validated first,
-so malformed input changes nothing. Invalid input from a pipe may be loaded
-partially, unless --expect-rows is set.
+two columns and an optional header line "key,value". Of the lines that give a
+key different values, --merge takes the last, and --if-absent the first.
 
 If the cluster rejects rows, for example because of a unique index or their
 size, they are reported, the others are loaded, and the exit status is 1.
@@ -69,9 +76,9 @@ prefix of --key or --prefix, or else the one that the file's keys share. With
 
 --sync makes the prefix of --key or --prefix equal to the file: it deletes the
 extra keys, and writes the missing and changed ones. It first validates the
-whole input, prints the counts, and asks for confirmation. Input from a pipe
-deletes keys only with --expect-rows. A key that changes after it was compared
-is reported and left alone, and the exit status is then 1.
+whole input, prints the counts, and asks for confirmation. With --yes or a pipe,
+it deletes keys only with --expect-rows. A key that changes after it was
+compared is reported and left alone, and the exit status is then 1.
 
 With --from-etcd, copy all keys from a running etcd and follow its changes:
 
@@ -108,8 +115,8 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	flags.StringSliceVar(&f.to, "to-etcd", nil, "URLs of the etcd to copy to")
 	flags.StringVar(&f.prefix, "prefix", "", "copy only keys with this prefix")
 	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would silently omit keys here
-	flags.BoolVar(&f.ifAbsent, "if-absent", false, "with FILE: do not overwrite existing keys")
-	flags.BoolVar(&f.leased, "leased", false, "with FILE: also load keys that had a lease, as permanent keys")
+	flags.BoolVar(&f.ifAbsent, "if-absent", false, "with FILE: skip the keys that already exist")
+	flags.BoolVar(&f.leased, "leased", false, "with FILE: load keys that had a lease of unknown duration, as permanent keys")
 	flags.DurationVar(&f.ttl, "ttl", 0, "with FILE: TTL of the keys that have none in the file")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "with FILE: validate it and print the first rows, without contacting the cluster")
 	flags.BoolVar(&f.compare, "compare", false, "with FILE: list its differences from the cluster, and write nothing")
@@ -117,7 +124,7 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation")
 	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "with FILE: write nothing unless it has exactly this `number` of rows, not counting a header")
 	f.rows.add(cmd)
-	fileFlags := append([]string{"key", "ttl", "dry-run", "compare", "sync", "yes", "expect-rows"}, keyOnlyFlags...)
+	fileFlags := append([]string{"key", "ttl", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)
 	for _, name := range fileFlags {
 		cli.NotFromEnv(cmd, name) // these flags describe one file, and TRIVET_TTL may be set for another command
 	}
@@ -146,8 +153,10 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 			return f.migrate(cmd)
 		case len(args) == 0:
 			return cli.Failf(cli.ExitUsage, "nothing to load: specify a FILE, - for standard input, --from-etcd URL or --to-etcd URL")
-		case cli.OnCommandLine(cmd, "merge") || cli.OnCommandLine(cmd, "once"):
-			return cli.Failf(cli.ExitUsage, "--merge and --once require --from-etcd or --to-etcd")
+		case cli.OnCommandLine(cmd, "once"):
+			return cli.Failf(cli.ExitUsage, "--once requires --from-etcd or --to-etcd")
+		case f.mergesFile(cmd) && f.ifAbsent:
+			return cli.Failf(cli.ExitUsage, "--merge overwrites existing keys, so it cannot be combined with --if-absent")
 		case f.sync && (f.compare || f.dryRun), f.compare && f.dryRun:
 			return cli.Failf(cli.ExitUsage, "--sync, --compare and --dry-run are mutually exclusive: --compare alone shows what --sync would change")
 		case f.sync && f.ifAbsent:

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"os"
 	"strings"
@@ -61,7 +62,7 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 	if l.reportDialect(); err != nil {
 		return checked, err
 	}
-	l.checked, l.count = true, loadCounts{bad: l.count.bad} // the second pass counts the rest again
+	l.count = loadCounts{bad: l.count.bad} // the second pass counts the rest again
 	l.editsPayloads = !l.hasJobs
 	_, err = file.Seek(begin, io.SeekStart)
 	return checked, err
@@ -133,9 +134,9 @@ func (l *fileLoad) checkSize(p kvfile.Pair) error {
 	return nil
 }
 
-// badRow reports an invalid row. Without --key, the first one ends the load.
+// badRow reports an invalid row. Without --key and --skip-bad-rows, the first one ends the load.
 func (l *fileLoad) badRow(line int, err error) error {
-	if l.rows == nil {
+	if l.rows == nil && !l.skipBadRows {
 		return fmt.Errorf("line %d: %w", line, err)
 	}
 	if l.count.bad++; l.skipBadRows || l.count.bad <= maxBadRowsShown {
@@ -144,8 +145,8 @@ func (l *fileLoad) badRow(line int, err error) error {
 	return nil
 }
 
-// rememberKey records a key for reportDuplicates and, in a comparison, spools its pair. A plain load without --key
-// allows duplicates, so there a failure to record the key, such as a lack of temporary space, causes only a warning.
+// rememberKey records a key for reportDuplicates and, in a comparison, spools its pair. If a plain load allows
+// duplicates, a failure to record the key, such as a lack of temporary space, causes only a warning.
 func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) (err error) {
 	if l.pairs != nil {
 		if l.rows != nil {
@@ -156,28 +157,44 @@ func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) (err error) {
 		}
 	}
 	if l.keysErr == nil {
-		l.keysErr = l.keys.Add(duplicates.Entry{Key: p.Key, Row: position, Line: int64(p.Line)})
+		l.keysErr = l.keys.Add(duplicates.Entry{Key: p.Key, Row: position, Line: int64(p.Line), Sum: sumOf(p)})
 	}
-	if l.keysErr != nil && (l.rows != nil || l.pairs != nil) {
+	if l.keysErr != nil && (!l.allowsDuplicates() || l.pairs != nil) {
 		return duplicatesError(l.keysErr)
 	}
 	return nil
+}
+
+// allowsDuplicates reports whether a flag says which of the lines with the same key wins.
+func (l *fileLoad) allowsDuplicates() bool { return l.rows == nil && (l.overwrite || l.ifAbsent) }
+
+var sumSeed = maphash.MakeSeed()
+
+// sumOf returns a hash of a pair's value and expiry.
+func sumOf(p kvfile.Pair) int64 {
+	return int64(maphash.Bytes(sumSeed, p.Value) ^ maphash.Comparable(sumSeed, [2]int64{int64(p.TTL), p.ExpiresAt.UnixMilli()}))
 }
 
 func duplicatesError(err error) error {
 	return fmt.Errorf("cannot check for duplicate keys: %w: set TMPDIR to a writable directory with free space", err)
 }
 
-// reportDuplicates reports repeated keys. Without --key, they cause only warnings. With --key, each row that
-// repeats a key is a bad row: it is marked so that the second pass skips it, and is counted in dropped.
+// reportDuplicates reports repeated keys. A row that repeats a key is a bad row: it is marked so that the second pass
+// skips it, and is counted in dropped. Without --key, it causes only a warning if it changes nothing, or if a flag
+// allows it.
 func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
+	var refusal error
 	l.log.progress.Show("checking for duplicate keys")
 	if err = l.keysErr; err == nil {
 		err = l.keys.Each(func(first, repeat duplicates.Entry) error {
 			duplicate := fmt.Errorf("duplicate key %.200q, first on line %d", repeat.Key, first.Line)
-			if l.rows == nil {
+			switch {
+			case l.allowsDuplicates(), l.rows == nil && first.Sum == repeat.Sum:
 				l.log.warn(int(repeat.Line), duplicate.Error())
 				return nil
+			case l.rows == nil && !l.skipBadRows:
+				refusal = fmt.Errorf("line %d: %w with another value or expiry: use --merge to load the last line, or --skip-bad-rows to load the first", repeat.Line, duplicate)
+				return refusal
 			}
 			dropped++
 			return errors.Join(l.badRow(int(repeat.Line), duplicate), l.keys.Mark(repeat.Row))
@@ -185,7 +202,9 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	}
 	switch {
 	case err == nil:
-	case l.rows != nil, l.pairs != nil:
+	case refusal != nil:
+		return dropped, refusal
+	case !l.allowsDuplicates(), l.pairs != nil:
 		return dropped, duplicatesError(err)
 	default:
 		l.log.printf("warning: %s: %v", l.log.name, duplicatesError(err))

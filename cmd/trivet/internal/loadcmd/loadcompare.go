@@ -159,7 +159,7 @@ func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differen
 		}
 		return nil
 	}
-	next, stop := iter.Pull2(l.keys.Distinct(l.rows == nil && !l.ifAbsent))
+	next, stop := iter.Pull2(l.keys.Distinct(l.rows == nil && l.overwrite))
 	defer stop()
 	row, rowErr, more := next()
 	// skipTo handles the rows before a key, or all remaining rows if key is nil.

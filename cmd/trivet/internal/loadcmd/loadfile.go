@@ -3,6 +3,7 @@ package loadcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -24,14 +25,17 @@ import (
 )
 
 // fileLoad is one run of load FILE. A plain load reads the input twice: loadcheck.go validates it, and loadwrite.go
-// writes it. Without --key and --expect-rows, input from a pipe is read only once, and is validated while it is
-// written. loadcompare.go and loadsync.go replace the second pass for --compare and --sync.
+// writes it. loadcompare.go and loadsync.go replace the second pass for --compare and --sync.
 type fileLoad struct {
 	c *client.Client
 	// source has the settings for streaming a prefix from the same cluster.
 	source connect.Stream
 	// rows says how table rows become documents. It is nil without --key.
-	rows         *rowfile.Options
+	rows *rowfile.Options
+	// format says how to read the input. It equals *rows with --key.
+	format rowfile.Options
+	// overwrite is set by --merge.
+	overwrite    bool
 	prefix       string
 	ttl          time.Duration
 	ifAbsent     bool
@@ -59,8 +63,8 @@ type fileLoad struct {
 	totalRows int64
 	// renewsTTLs makes a comparison count a key as changed if its TTL has run down.
 	renewsTTLs bool
-	// checked is set once the first pass has validated the input.
-	checked bool
+	// unterminated is set if the input ends in an unquoted field, which may be truncated.
+	unterminated bool
 	// hasJobs is set once a key under --prefix belongs to a job and is not its payload, even if it is left out.
 	hasJobs bool
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
@@ -121,27 +125,27 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 // load runs a plain load.
 func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err error) {
 	file := regularFile(in)
-	if file == nil && (l.rows != nil || l.expectedRows != nil) {
+	if file == nil {
 		if file, err = l.spool(untilDone(ctx, in)); err != nil {
 			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, cmp.Or(context.Cause(ctx), err))
 		}
 		defer file.Close()
-		in = file
 	}
-	var checked checkedFile
-	if file != nil {
-		if checked, err = l.checkAndRewind(ctx, file); err != nil {
-			return err
-		}
+	checked, err := l.checkAndRewind(ctx, file)
+	if err != nil {
+		return err
 	}
 	indexes := l.readyIndexes(ctx)
-	if err := l.run(ctx, in, checked.keys); err != nil {
+	if err := l.run(ctx, file, checked.keys); err != nil {
 		return err
 	}
 	l.log.progress.End()
 	l.warnOfOmissions(ctx, indexes)
 	if err := l.count.write(out, "loaded"); err != nil {
 		return cli.AfterWrite(err)
+	}
+	if differing := l.count.differing.Load(); differing > 0 {
+		return cli.Failf(cli.ExitNo, "%s: the cluster has another value or expiry for %s: use --merge to overwrite or --if-absent to skip such keys", l.log.name, cli.Plural(differing, "key"))
 	}
 	if rejected := l.count.rejected.Load(); rejected > 0 && !l.skipBadRows {
 		return cli.Failf(cli.ExitNo, "%s: the cluster rejected %s; the others were loaded", l.log.name, cli.Plural(rejected, "row"))
@@ -151,7 +155,7 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 
 func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, err error) {
 	l = &fileLoad{
-		prefix: f.prefix, ifAbsent: f.ifAbsent, leased: f.leased, skipBadRows: f.rows.skipBadRows, keepRevision: f.keepRevision,
+		prefix: f.prefix, overwrite: f.mergesFile(cmd), ifAbsent: f.ifAbsent, leased: f.leased, skipBadRows: f.rows.skipBadRows, keepRevision: f.keepRevision,
 		held: semaphore.NewWeighted(maxWaitingBytes),
 		log:  loadLog{name: path, out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 	}
@@ -166,8 +170,14 @@ func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, e
 			return nil, fmt.Errorf("--ttl: %w", err)
 		}
 	}
-	l.rows, err = f.rows.options(cmd)
-	return l, err
+	o, err := f.rows.options(cmd)
+	if err != nil {
+		return nil, err
+	}
+	if l.format = *o; o.Key != nil {
+		l.rows = o
+	}
+	return l, nil
 }
 
 // regularFile returns in as a file if it is a regular file, which can be read twice. Otherwise it returns nil.
@@ -200,6 +210,12 @@ func (l *fileLoad) spool(in io.Reader) (*os.File, error) {
 	return file, nil
 }
 
+var (
+	errUnknownLease = errors.New("the key had a lease, but the file has no expiry time: use --leased to load such keys as permanent ones or with --ttl, or --skip-bad-rows to leave them out")
+	errZeroTTL      = errors.New("the ttl is 0, which Redis reports for a key that is about to expire: use --ttl to give such keys a TTL, --leased to make them permanent, or --skip-bad-rows to leave them out")
+	errEndlessTimer = errors.New("the key has no expiry, so its job would stay delayed, in flight or dead forever: give the row one, or copy the queue with trivet restore --prefix")
+)
+
 // read calls visit for each valid row that is to be loaded, with its position among all rows, and bad for each
 // invalid row. It counts the rows that it leaves out in l.count, and fails if there are not as many rows as
 // expected.
@@ -209,11 +225,16 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 		if _, part, _, ok := parseJobKey(r.Key); ok && part != queuekey.Data && strings.HasPrefix(string(r.Key), l.prefix) {
 			l.hasJobs = true
 		}
+		l.unterminated = r.Unterminated
 		switch position++; {
 		case r.Err != nil:
 			return bad(r.Line, r.Err)
 		case !strings.HasPrefix(string(r.Key), l.prefix):
 			l.count.outside++
+		case l.leavesOutLeased(r.Pair) && !l.skipBadRows:
+			return bad(r.Line, errUnknownLease)
+		case r.ZeroTTL && !l.leased && l.ttl == 0:
+			return bad(r.Line, errZeroTTL)
 		case l.leavesOutLeased(r.Pair):
 			l.count.withLease++
 			if _, part, _, ok := parseJobKey(r.Key); ok && (part == queuekey.Delayed || part == queuekey.Dead) {
@@ -232,21 +253,17 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 				l.count.padded.add(r.Line)
 			}
 			if r.ExpiresAt.IsZero() {
-				if r.TTL = cmp.Or(r.TTL, l.ttl); r.TTL == 0 && r.Lease != 0 && isTimer(r.Key) {
-					warn(r.Line, "a job stays delayed, in flight or dead indefinitely, because the file has no expiry times: copy queues with trivet restore --prefix")
+				if r.TTL = cmp.Or(r.TTL, l.ttl); r.TTL == 0 && needsExpiry(r.Pair) {
+					return bad(r.Line, errEndlessTimer)
 				}
 			}
 			return visit(position, r.Pair)
 		}
 		return nil
 	}
-	if l.rows != nil {
-		o := *l.rows
-		o.Recognized = func(description string) { l.dialect = description }
-		err = rowfile.Read(in, o, filter, warn)
-	} else {
-		err = kvfile.Read(in, func(p kvfile.Pair) error { return filter(rowfile.Row{Pair: p}) }, warn)
-	}
+	o := l.format
+	o.Recognized = func(description string) { l.dialect = description }
+	err = rowfile.Read(in, o, filter, warn)
 	if l.totalRows = position + 1; err == nil && l.expectedRows != nil && uint64(l.totalRows) != *l.expectedRows {
 		return fmt.Errorf("found %s, but --expect-rows is %d: check that the export succeeded", cli.Plural(l.totalRows, "row"), *l.expectedRows)
 	}

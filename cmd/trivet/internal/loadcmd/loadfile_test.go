@@ -31,7 +31,7 @@ func TestAFailedLoadCompletesItsWritesInFlight(t *testing.T) {
 		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
 		go func() {
 			defer file.Close()
-			fmt.Fprint(file, "a,1\n", strings.Repeat("\n", 64<<10)) // fills the reader's lookahead
+			fmt.Fprint(file, "a,1\n", strings.Repeat("\n", 1<<20)) // fills the reader's lookahead
 			<-delayed
 			fmt.Fprint(file, strings.Repeat("k", store.MaxKeyBytes+1), ",1\n")
 		}()
@@ -49,7 +49,7 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 		defer file.Close()
 		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
 		go func() {
-			fmt.Fprintf(file, `{"key":"a","value":"%s"}`+"\n", strings.Repeat("v", 100))
+			fmt.Fprintf(file, `{"key":"a","value":"v"}`+"%s", strings.Repeat("\n", 1<<20)) // fills the reader's lookahead
 			<-delayed
 			interrupt()
 		}()
@@ -139,8 +139,8 @@ left out 2 that are invalid or duplicate
 	require.Equal(t, "loaded 1 keys\nleft out 1 that the cluster rejected\n", stdout)
 	requireKeys(3)
 
-	// Without --key, the last duplicate wins.
-	status, stdout, stderr = loadRows(t, cluster, "a,1\na,2\n")
+	// Without --key, --merge lets the last duplicate win.
+	status, stdout, stderr = loadRows(t, cluster, "a,1\na,2\n", "--merge")
 	require.Equal(t, cli.ExitDone, status)
 	require.Equal(t, "loaded 2 keys\n", stdout)
 	require.Equal(t, "trivet: warning: standard input: line 2: duplicate key \"a\", first on line 1\n", stderr)

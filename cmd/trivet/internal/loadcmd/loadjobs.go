@@ -66,6 +66,12 @@ func isTimer(key []byte) bool {
 	return ok && part.IsTimer()
 }
 
+// needsExpiry reports whether a pair is a timer that must end. Only a dead letter without a retention has none.
+func needsExpiry(p kvfile.Pair) bool {
+	_, part, _, ok := parseJobKey(p.Key)
+	return ok && part.IsTimer() && (part != queuekey.Dead || p.Lease != 0)
+}
+
 // heldJob is a job of the input whose keys are held back until loadJobs writes them.
 type heldJob struct {
 	id string

@@ -374,11 +374,12 @@ func TestAFileOfOnlyPayloadsEditsItsJobs(t *testing.T) {
 		file, flags, want string
 		status            int
 	}{
-		{payload + ",a\n" + state, "", "old", cli.ExitNo},
-		{`{"key":"` + payload + `","value":"a"}` + "\n" + `{"key":"queues/mail/delayed/` + id + `","value":"","lease":7}`, "", "old", cli.ExitNo},
+		{payload + ",a\n" + state, "--merge", "old", cli.ExitNo},
+		{`{"key":"` + payload + `","value":"a"}` + "\n" + `{"key":"queues/mail/delayed/` + id + `","value":"","lease":7}`, "--merge --skip-bad-rows", "old", cli.ExitDone},
 		{payload + ",b\n", "--if-absent", "old", cli.ExitDone},
-		{payload + ",c\n", "", "c", cli.ExitDone},
-		{payload + ",d\n" + state, "--prefix queues/mail/data/", "d", cli.ExitDone},
+		{payload + ",c\n", "", "old", cli.ExitNo},
+		{payload + ",c\n", "--merge", "c", cli.ExitDone},
+		{payload + ",d\n" + state, "--merge --prefix queues/mail/data/", "d", cli.ExitDone},
 	} {
 		s.load(c.status, c.file, c.flags)
 		require.Equal(t, c.want, string(s.items()[payload].Value))
@@ -412,14 +413,14 @@ func TestLoadHandlesJobsWithMissingKeysOrExpiryTimes(t *testing.T) {
 	c := cluster.Client()
 	// Without its payload in the file, a job's key is overwritten like any other.
 	for _, tries := range []string{"3", "1"} {
-		_, stdout, _ := loadRows(t, cluster, "queues/q/tries/a,"+tries+"\n")
+		_, stdout, _ := loadRows(t, cluster, "queues/q/tries/a,"+tries+"\n", "--merge")
 		require.Equal(t, "loaded 1 keys\n", stdout)
 		item, err := c.Get(t.Context(), "queues/q/tries/a")
 		require.NoError(t, err)
 		require.Equal(t, tries, string(item.Value))
 	}
 
-	_, _, stderr := loadRows(t, cluster, `{"key":"queues/q/data/b","value":"x"}`+"\n"+`{"key":"queues/q/delayed/b","value":"","lease":5}`)
+	_, _, stderr := loadRows(t, cluster, `{"key":"queues/q/data/b","value":"x"}`+"\n"+`{"key":"queues/q/delayed/b","value":"","lease":5}`, "--skip-bad-rows")
 	require.Contains(t, stderr, "line 2: a delayed or dead job loses its state")
 	require.Contains(t, stderr, `queue "q" has 1 job with a payload but no state`)
 
@@ -427,7 +428,9 @@ func TestLoadHandlesJobsWithMissingKeysOrExpiryTimes(t *testing.T) {
 	for _, part := range []string{"delayed", "taken"} {
 		lines := `{"key":"queues/l/data/` + part + `","value":"x"}` + "\n" + `{"key":"queues/l/` + part + `/` + part + `","value":"","lease":5}`
 		_, _, stderr = loadRows(t, cluster, lines, "--leased")
-		require.Contains(t, stderr, "line 2: a job stays delayed, in flight or dead indefinitely")
+		require.Contains(t, stderr, "line 2: the key has no expiry")
+		_, _, stderr = loadRows(t, cluster, strings.Replace(lines, `,"lease":5`, "", 1))
+		require.Contains(t, stderr, "line 2: the key has no expiry")
 	}
 
 	// An expired row of trivet export still ends its job's delay.

@@ -44,10 +44,12 @@ func (l *fileLoad) putPayload(ctx context.Context, p kvfile.Pair) error {
 	existing := res.Results[0].Get.Item
 	switch same := bytes.Equal(existing.Value, p.Value); {
 	case !same && !l.editsPayloads && queuekey.RevisionIn(id) != 0: // two clusters can generate the same ID, whereas a user chooses one on purpose
-		return fmt.Errorf("%w, because queue %.200q has another payload under the ID %q: enqueue it as a new job or, if you have edited it, load it from a file with --prefix %.200q",
+		return fmt.Errorf("%w, because queue %.200q has another payload under the ID %q: enqueue it as a new job or, if you have edited it, load it from a file with --merge --prefix %.200q",
 			errJobRejected, queue, id, queuekey.Key(queue, queuekey.Data, ""))
 	case l.ifAbsent:
 		return client.ErrConflict
+	case !l.overwrite:
+		return l.putUnlessDifferent(ctx, p)
 	case same && existing.Lease == 0 && expiryOf(p) == nil:
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 type loadCounts struct {
 	// These counters are atomic because concurrent writers update some of them. unknown counts the writes whose
 	// outcome is unknown.
-	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, revived, rejected, unknown atomic.Int64
+	loaded, kept, differing, ofPool, ofKnownJobs, ofBusyGroups, revived, rejected, unknown atomic.Int64
 	// Only the goroutine that reads the input updates these counters.
 	outside, withLease, bad, ofRejectedJobs int64
 	expired, padded                         lineCount
@@ -43,6 +43,7 @@ func (c *loadCounts) remarks() string {
 		why  string
 	}{
 		{c.kept.Load(), "already exist"},
+		{c.differing.Load(), "have another value or expiry in the cluster"},
 		{c.ofKnownJobs.Load(), "would change the state of jobs that the cluster already has"},
 		{c.ofBusyGroups.Load(), "would let a job run beside another of its group; it waits for its turn instead"},
 		{c.outside, "do not begin with --prefix"},

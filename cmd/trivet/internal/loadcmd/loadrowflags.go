@@ -1,6 +1,7 @@
 package loadcmd
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,18 +27,17 @@ type rowFlags struct {
 }
 
 // keyOnlyFlags are the flags that require --key.
-var keyOnlyFlags = []string{
-	"format", "type", "omit", "ttl-column", "expiry-column", "columns", "separator", "null", "encoding", "decimal-mark", "date-order", "timezone", "skip-bad-rows",
-}
+var keyOnlyFlags = []string{"type", "omit", "ttl-column", "expiry-column", "null", "decimal-mark", "date-order", "timezone"}
 
 var dialects = map[string]rowfile.Dialect{
 	"csv": rowfile.CSV, "raw-csv": rowfile.UnmarkedCSV, "spreadsheet": rowfile.MarkedCSV, "tsv": rowfile.TSV, "copy": rowfile.Copy, "mongo": rowfile.MongoDB,
+	"json": rowfile.PlainJSON,
 }
 
 func (f *rowFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.key, "key", "", "load each row as a JSON document, under a key built from this `template`")
-	f.format = cli.ChoiceFlag(cmd, "format", "dialect of the table", "auto", "csv", "raw-csv", "spreadsheet", "tsv", "copy", "mongo")
+	f.format = cli.ChoiceFlag(cmd, "format", "dialect of the table", "auto", "csv", "raw-csv", "spreadsheet", "tsv", "copy", "json", "mongo")
 	flags.StringSliceVar(&f.types, "type", nil, "column types as `COLUMN=TYPE`: text (the default), integer, decimal, boolean, time, date or json")
 	flags.StringSliceVar(&f.omit, "omit", nil, "`columns` to leave out of the documents")
 	flags.StringVar(&f.ttlColumn, "ttl-column", "", "`column` with each row's TTL, or the time from which to compute it")
@@ -54,13 +54,18 @@ func (f *rowFlags) add(cmd *cobra.Command) {
 	cli.NeedValues(cmd, "key", "ttl-column", "expiry-column")
 }
 
-// options converts the flags to rowfile options. It returns nil without --key.
+// options converts the flags to rowfile options.
 func (f *rowFlags) options(cmd *cobra.Command) (*rowfile.Options, error) {
 	if f.key == "" {
 		if name := firstGiven(cmd, keyOnlyFlags); name != "" {
 			return nil, fmt.Errorf("--%s requires --key", name)
 		}
-		return nil, nil
+		if columns := strings.Join(trimAll(f.columns), ","); columns != "" && columns != "key,value" && columns != "value,key" {
+			return nil, errors.New("without --key, --columns must be key,value or value,key")
+		}
+		if f.format.Value == "spreadsheet" || f.format.Value == "mongo" {
+			return nil, fmt.Errorf("--format %s requires --key", f.format.Value)
+		}
 	}
 	o := &rowfile.Options{
 		Omit: trimAll(f.omit), Columns: trimAll(f.columns), TTLColumn: strings.TrimSpace(f.ttlColumn), Null: f.null,
@@ -70,8 +75,10 @@ func (f *rowFlags) options(cmd *cobra.Command) (*rowfile.Options, error) {
 		DateOrder:    map[string]units.DateOrder{"dmy": units.DayFirst, "mdy": units.MonthFirst}[f.dateOrder.Value],
 	}
 	var err error
-	if o.Key, err = rowfile.ParseTemplate(f.key); err != nil {
-		return nil, fmt.Errorf("--key: %w", err)
+	if f.key != "" {
+		if o.Key, err = rowfile.ParseTemplate(f.key); err != nil {
+			return nil, fmt.Errorf("--key: %w", err)
+		}
 	}
 	if o.Types, err = parseTypes(f.types); err != nil {
 		return nil, fmt.Errorf("--type: %w", err)

@@ -87,8 +87,10 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		return nil
 	case result.equal == 0 && len(puts) == 0:
 		return cli.Failf(cli.ExitUsage, "%s has no row to load under %q, so --sync would empty that prefix: if you intend that, use trivet delete --prefix; nothing was written", l.log.name, prefix)
-	case len(deletes) > 0 && l.expectedRows == nil && regularFile(in) == nil:
-		return cli.Failf(cli.ExitUsage, "%s is a pipe and may have ended early, so --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
+	case len(deletes) > 0 && l.expectedRows == nil && (confirmed || regularFile(in) == nil):
+		return cli.Failf(cli.ExitUsage, "%s may have ended early, so with --yes or a pipe, --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
+	case l.unterminated:
+		return cli.Failf(cli.ExitUsage, "%s may have ended early, because its last row has no line ending: add one if the row is complete; nothing was written", l.log.name)
 	case !confirmed:
 		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", cli.Plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
 			return err

@@ -93,18 +93,18 @@ func TestCompareListsDifferencesAndSyncWritesOnlyThose(t *testing.T) {
 	const file = `{"key":"a/missing","value":""}
 {"key":"a/equal","value":"overwritten"}
 {"key":"a/changed","value":"1.1"}
-{"key":"a/leased","value":"x","lease":5}
+{"key":"a/leased","value":"kept","ttl":"1h"}
 {"key":"a/expired","value":"x","trivet_expires_at":"2001-01-01T00:00:00Z"}
 {"key":"a/equal","value":{"x":1,"y":2}}`
-	const counts = `prefix "a/": 1 equal, 1 missing, 1 changed, 1 extra`
+	const counts = `prefix "a/": 2 equal, 1 missing, 1 changed, 1 extra`
 	before := s.items()
-	require.Contains(t, s.load(cli.ExitNo, file, "--compare"), "changed\ta/changed\nmissing\ta/missing\nextra\t\"a/\\xff\"\n"+counts)
+	require.Contains(t, s.load(cli.ExitNo, file, "--compare --merge"), "changed\ta/changed\nmissing\ta/missing\nextra\t\"a/\\xff\"\n"+counts)
 	require.Regexp(t, "^missing\ta/missing\nprefix", s.load(cli.ExitNo, file, "--compare --if-absent"))
-	require.Contains(t, s.load(cli.ExitUsage, file, "--sync --prefix a/"), counts)
+	require.Contains(t, s.load(cli.ExitUsage, file, "--sync --merge --prefix a/"), counts)
 	require.Equal(t, before, s.items())
 
-	require.Contains(t, s.load(cli.ExitDone, file, "--sync --prefix a/ --yes"), "wrote 2 keys and deleted 1")
-	s.load(cli.ExitDone, file, "--compare")
+	require.Contains(t, s.load(cli.ExitDone, file, "--sync --merge --prefix a/ --yes --expect-rows 6"), "wrote 2 keys and deleted 1")
+	s.load(cli.ExitDone, file, "--compare --merge")
 	for _, key := range []string{"a/equal", "a/leased", "a0"} {
 		require.Equal(t, before[key], s.items()[key])
 	}
@@ -146,7 +146,7 @@ func TestSyncDeletesNoKeyThatIsNestedDeeperThanItsRows(t *testing.T) {
 		{"i:{id}", "a/b", "i:1:cart", cli.ExitUsage},
 	} {
 		s.put(c.extra, "{}")
-		s.load(c.status, `{"id":"`+c.id+`"}`, "--sync --yes --key "+c.template)
+		s.load(c.status, `{"id":"`+c.id+`"}`, "--sync --yes --expect-rows 1 --key "+c.template)
 		_, kept := s.items()[c.extra]
 		require.Equal(t, c.status == cli.ExitUsage, kept, c.extra)
 	}
@@ -167,7 +167,7 @@ func TestOnlyThePrefixOfTheTemplateLetsASyncDeleteOtherData(t *testing.T) {
 		{"{path} --prefix e/", "e/1/orders/2", cli.ExitDone},
 	} {
 		s.put(c.extra, "{}")
-		s.load(c.status, `{"site":"x","id":1,"path":"e/1"}`, "--sync --yes --key "+c.flags)
+		s.load(c.status, `{"site":"x","id":1,"path":"e/1"}`, "--sync --yes --expect-rows 1 --key "+c.flags)
 		_, kept := s.items()[c.extra]
 		require.Equal(t, c.status == cli.ExitUsage, kept, c.extra)
 	}
@@ -182,6 +182,8 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 		{"id,n\n", syncUsers + " --expect-rows 0", "would empty"},
 		{"other,1\n", "--sync --yes --prefix u/", "would empty"},
 		{part + `{"id":2,"n`, syncUsers, "line 3"},
+		{part, syncUsers, "only with --expect-rows"},
+		{"id,n\n0,12", syncUsers + " --expect-rows 1 --type n=integer", "no line ending"},
 		{part + part, syncUsers, "duplicate key"},
 		{part, syncUsers + " --expect-rows 5", "found 2 rows, but --expect-rows is 5"},
 		{part, "--key u/{id} --expect-rows 1", "found 2 rows"},
@@ -209,7 +211,7 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 
 	require.Contains(t, s.load(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
 	s.put("u/x/1/orders/1", "{}")
-	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n"), "deleted 1")
+	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n --expect-rows 2"), "deleted 1")
 	status, stderr := clitest.Execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --prefix u/ --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
 	require.Zero(t, status, stderr)
 	require.Len(t, s.items(), 2)
@@ -226,7 +228,7 @@ func TestSyncLeavesKeysAloneThatChangedAfterTheComparison(t *testing.T) {
 		_, err := s.Txn().Then(client.OpDelete("a/deleted"), client.OpDelete("a/gone")).Commit(t.Context())
 		require.NoError(t, err)
 	}
-	out := s.load(cli.ExitNo, "a/changed,1\na/deleted,1\na/missing,1\na/quiet,1\n", "--sync --yes --prefix a/")
+	out := s.load(cli.ExitNo, "a/changed,1\na/deleted,1\na/missing,1\na/quiet,1\n", "--expect-rows 4 --sync --yes --prefix a/")
 	require.Contains(t, out, "4 keys changed during the sync")
 	items := s.items()
 	for _, key := range live {
@@ -289,7 +291,7 @@ func TestSyncStopsWhenSpaceRunsOutAndCanFreeIt(t *testing.T) {
 	s := newSyncSite(t, trivettest.Quota(1<<20))
 	large := strings.ReplaceAll(numbered(40, identity), "}", `,"text":"`+strings.Repeat("x", 50<<10)+`"}`)
 	require.Regexp(t, "quota.*the same command syncs the rest", s.load(cli.ExitUnserved, large, syncUsers))
-	s.load(cli.ExitDone, numbered(3, identity), syncUsers)
+	s.load(cli.ExitDone, numbered(3, identity), syncUsers+" --expect-rows 3")
 
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "absent"))
 	require.Contains(t, s.load(cli.ExitUsage, numbered(1, identity), syncUsers), "set TMPDIR")
@@ -326,7 +328,7 @@ func TestSyncPrintsTheRevisionThatUndoesIt(t *testing.T) {
 	s := newSyncSite(t)
 	s.put("u/9", "{}")
 	before := s.items()["u/9"].ModRevision
-	require.Contains(t, s.load(0, numbered(1, func(int) int { return 1 }), syncUsers), fmt.Sprintf("the revision before this sync is %d\n", before))
+	require.Contains(t, s.load(0, numbered(1, func(int) int { return 1 }), syncUsers+" --expect-rows 1"), fmt.Sprintf("the revision before this sync is %d\n", before))
 }
 
 // The key has two seconds less than its row, which a comparison tolerates and a sync does not.

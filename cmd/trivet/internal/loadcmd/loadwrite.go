@@ -25,7 +25,7 @@ const (
 )
 
 // run writes the keys concurrently, keeping writes to the same key in order. If a write fails, those in flight
-// still complete, so that they are counted. total is the expected number of keys, or 0 if it is unknown.
+// still complete, so that they are counted. total is the expected number of keys.
 func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error {
 	ctx, cancel := context.WithCancelCause(writing)
 	defer cancel(nil)
@@ -51,11 +51,7 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		seed  = maphash.MakeSeed()
 	)
 	flush := func() error {
-		if done := l.count.loaded.Load(); total > 0 {
-			l.log.progress.Show("loaded %d of %d keys", done, total)
-		} else {
-			l.log.progress.Show("loaded %d keys", done)
-		}
+		l.log.progress.Show("loaded %d of %d keys", l.count.loaded.Load(), total)
 		if err := l.held.Acquire(ctx, bytes); err != nil {
 			return err
 		}
@@ -115,19 +111,8 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	return nil
 }
 
-// readToWrite calls write for each pair to load. If the input was not checked in an earlier pass, readToWrite
-// also reports warnings, invalid rows and duplicates.
+// readToWrite calls write for each pair to load. The input must have been checked.
 func (l *fileLoad) readToWrite(in io.Reader, write func(kvfile.Pair) error) error {
-	if !l.checked {
-		defer l.log.flushWarnings()
-		err := l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
-			return errors.Join(l.rememberKey(position, p), write(p))
-		}, l.badRow)
-		if err == nil {
-			_, err = l.reportDuplicates()
-		}
-		return err
-	}
 	var skipped int64
 	skip := func(line int, err error) error {
 		if skipped++; skipped > l.count.bad {
@@ -190,31 +175,44 @@ func weight(pairs ...kvfile.Pair) (bytes int64) {
 
 // write writes pairs with distinct keys, and calls stop if the load must stop.
 func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(error)) {
-	one := func(p kvfile.Pair) {
-		if err := l.record(p, l.put(ctx, p)); err != nil {
-			stop(l.inLine(p, err))
-		}
-	}
 	if len(group) == 1 {
-		one(group[0])
+		if err := l.record(group[0], l.put(ctx, group[0])); err != nil {
+			stop(l.inLine(group[0], err))
+		}
 		return
 	}
-	separately := func() {
+	concurrently := func(write func(i int) error) {
 		var each sync.WaitGroup
-		for _, p := range group {
-			each.Go(func() { one(p) })
+		for i, p := range group {
+			each.Go(func() {
+				if err := l.record(p, write(i)); err != nil {
+					stop(l.inLine(p, err))
+				}
+			})
 		}
 		each.Wait()
 	}
+	separately := func() { concurrently(func(i int) error { return l.put(ctx, group[i]) }) }
 	if slices.ContainsFunc(group, func(p kvfile.Pair) bool { return isPayload(p.Key) }) {
 		separately()
 		return
 	}
-	ops := make([]client.Op, len(group))
-	for i, p := range group {
-		ops[i] = opPut(p)
+	txn := l.c.Txn()
+	for _, p := range group {
+		if txn.Then(opPut(p)); !l.overwrite {
+			txn.If(client.Absent(string(p.Key))).Else(client.OpGet(string(p.Key)))
+		}
 	}
-	switch _, err := l.c.Txn().Then(ops...).Commit(ctx); {
+	switch res, err := txn.Commit(ctx); {
+	case err == nil && !res.Succeeded:
+		concurrently(func(i int) error {
+			if got := res.Results[i].Get; got.Found {
+				if err := l.reconcile(ctx, group[i], got.Item); err != errKeyChanged {
+					return err
+				}
+			}
+			return l.put(ctx, group[i])
+		})
 	case err == nil:
 		l.count.loaded.Add(int64(len(group)))
 	case errors.Is(err, client.ErrUnknown):
@@ -251,24 +249,35 @@ func opPut(p kvfile.Pair) client.Op {
 }
 
 func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
-	if isPayload(p.Key) {
+	switch {
+	case isPayload(p.Key):
 		return l.putPayload(ctx, p)
-	}
-	switch err := l.putKey(ctx, p); {
-	case !errors.Is(err, client.ErrTooLarge):
-		return err
 	case l.ifAbsent:
-		return l.large.put(ctx, p, err, etcdUnchanged(p.Key, 0))
-	default:
+		return l.putAt(ctx, p, 0)
+	case !l.overwrite:
+		return l.putUnlessDifferent(ctx, p)
+	}
+	err := l.putKey(ctx, p)
+	if errors.Is(err, client.ErrTooLarge) {
 		return l.large.put(ctx, p, err)
 	}
+	return err
 }
 
-func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair) error {
-	var opts []client.PutOption
-	if l.ifAbsent {
-		opts = append(opts, client.IfAbsent())
+// putAt writes a pair if its key was last written at a revision, or is absent if that is 0.
+func (l *fileLoad) putAt(ctx context.Context, p kvfile.Pair, revision uint64) error {
+	var condition client.PutOption = client.IfAbsent()
+	if revision != 0 {
+		condition = client.IfRevision(revision)
 	}
+	err := l.putKey(ctx, p, condition)
+	if errors.Is(err, client.ErrTooLarge) {
+		return l.large.put(ctx, p, err, etcdUnchanged(p.Key, revision))
+	}
+	return err
+}
+
+func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair, opts ...client.PutOption) error {
 	if expiry := expiryOf(p); expiry != nil {
 		opts = append(opts, expiry)
 	}
@@ -286,6 +295,13 @@ func (l *fileLoad) record(p kvfile.Pair, err error) error {
 		return err
 	case l.rows == nil && errors.Is(err, client.ErrPoolConflict):
 		l.count.ofPool.Add(1)
+	case errors.Is(err, errDiffers):
+		if l.count.differing.Add(1) <= maxBadRowsShown {
+			l.log.error(p.Line, fmt.Errorf("%.200q %w", p.Key, err))
+		}
+		if isPayload(p.Key) {
+			l.rejectedPayloads.Store(string(p.Key), nil)
+		}
 	case rejectsRow(err), errors.Is(err, errJobRejected):
 		l.reject(p, err)
 	case errors.Is(err, client.ErrConflict) && l.ifAbsent:

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
@@ -87,7 +86,7 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 		source = []byte(jsonobj.Unquote(value))
 		// A program that quotes every field of an export turns the absent value of a document into an empty string.
 		if isEmpty(value) && slices.ContainsFunc(members, func(m jsonobj.Member) bool { return !c.omits(m.Name) && !isEmpty(m.Value) }) {
-			c.warn(c.rowLine, "stored the blank "+ValueColumn+" in place of the other columns: if the row is a document, leave that field empty and unquoted")
+			return Row{}, errors.New("a blank " + ValueColumn + " would replace the other columns: if the row is a document, leave that field empty and unquoted; otherwise --omit them")
 		}
 	}
 	if value := jsonobj.Lookup(members, Value64Column); !isEmpty(value) && !c.isField(members, Value64Column) {
@@ -115,7 +114,7 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 
 // isField reports whether a reserved name is a field of the row's document. Exports up to release 0.8 can have fields
 // named like Key64Column and Value64Column. Later ones use the first only in place of KeyColumn, and the second only
-// for a value that is not UTF-8, in a row without fields.
+// for a value that is not text, in a row without fields.
 func (c *converter) isField(members []jsonobj.Member, name string) bool {
 	if name != Key64Column && name != Value64Column || isEmpty(scalar(members, KeyColumn)) {
 		return false
@@ -128,7 +127,7 @@ func (c *converter) isField(members []jsonobj.Member, name string) bool {
 		return true
 	}
 	decoded, err := decodeBase64(name, value)
-	return err != nil || utf8.Valid(decoded) || slices.ContainsFunc(members, func(m jsonobj.Member) bool {
+	return err != nil || isText(decoded) || slices.ContainsFunc(members, func(m jsonobj.Member) bool {
 		return (m.Name == Key64Column || !c.omits(m.Name)) && !isEmpty(m.Value)
 	})
 }

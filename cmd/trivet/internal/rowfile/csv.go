@@ -24,6 +24,10 @@ type table struct {
 	// mayBeEscaped is set if the file is read as CSV by default but has \N for null. MySQL writes such files,
 	// and also escapes with backslashes.
 	mayBeEscaped bool
+	// ownExport is set if the header has the form that trivet export writes, which has no backslash escapes.
+	ownExport bool
+	// doubt is set by a value that suggests that the file is being misread. It ends the reading.
+	doubt error
 	// firstNull has the text of the first null in each column, to detect a column that spells null in two ways.
 	firstNull map[string]string
 	// firstNamed is the index of the first column with a name.
@@ -37,8 +41,24 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		return err
 	}
 	o.recognize(t.describe())
+	return t.each(in, head, func(rec record, r *recordReader) error {
+		if err := cmp.Or(t.checkCopyOrCSV(rec, r.escaped), t.checkEscapes(rec)); err != nil {
+			return fmt.Errorf("line %d: %w", rec.line, err)
+		}
+		row, err := t.row(rec)
+		if t.doubt != nil {
+			return fmt.Errorf("line %d: %w", rec.line, t.doubt)
+		}
+		row.Line, row.Unterminated, row.Err = rec.line, rec.unterminated, withLastLine(err, rec.line, r.lines)
+		return visit(row)
+	})
+}
+
+// each calls visit for each record below the header that is not blank.
+func (t *table) each(in *bufio.Reader, head []byte, visit func(record, *recordReader) error) error {
 	directive := t.dialect == CSV && separatorLine.Match(head)
-	r := recordReader{in: in, dialect: t.dialect, separator: t.separator, null: o.Null, detected: t.guessed}
+	r := recordReader{in: in, dialect: t.dialect, separator: t.separator, null: t.Null, detected: t.guessed}
+	pairs := t.Key == nil
 	for {
 		r.trim = t.spaced && r.lines >= t.line
 		rec, err := r.next()
@@ -47,17 +67,16 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 			return nil
 		case err != nil:
 			return err
-		case rec.blank(), rec.line == t.headerLine, rec.line == 1 && directive:
+		case rec.blank() && !(pairs && rec.fields[0].quoted && rec.fields[0].text != ""), rec.line == t.headerLine, rec.line == 1 && directive:
+		case rec.line <= t.line && pairs && len(rec.fields) > 1 && rec.fields[1].text != "":
+			return fmt.Errorf("line %d is a header, but line %d looks like a key and a value: remove one of them; if both are data, use JSON", t.headerLine, rec.line)
 		case rec.line <= t.line:
-			warn(rec.line, fmt.Sprintf("ignored %.60q above the header", rec.fields[0].text))
+			t.warn(rec.line, fmt.Sprintf("ignored %.60q above the header", rec.fields[0].text))
 		default:
-			if err := cmp.Or(t.checkGuess(rec, r.lines), t.checkCopyOrCSV(rec, r.escaped)); err != nil {
+			if err := t.checkGuess(rec, r.lines); err != nil {
 				return fmt.Errorf("line %d: %w", rec.line, err)
 			}
-			t.warnOfEscapes(rec)
-			row, err := t.row(rec)
-			row.Line, row.Err = rec.line, withLastLine(err, rec.line, r.lines)
-			if err := visit(row); err != nil {
+			if err := visit(rec, &r); err != nil {
 				return err
 			}
 		}
@@ -107,13 +126,13 @@ func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*tabl
 	return &table{
 		layout: l, converter: c, guessed: o.Dialect == Detected && l.separator == '\t', firstNull: map[string]string{},
 		mayBeEscaped: o.Dialect == Detected && l.dialect == CSV && (o.Null == copyNull || nullField.Match(head)),
+		ownExport:    l.headerLine == 1 && exportedHeader.Match(head),
 		firstNamed:   slices.IndexFunc(l.names, func(name string) bool { return name != "" }),
 	}, nil
 }
 
-// checkGuess checks a record against the guessed dialect of a tab-separated file. It fails if the record proves
-// the guess wrong, because earlier rows may have been misread too. It warns if another dialect would merely
-// read the record differently.
+// checkGuess checks a record against the guessed dialect of a tab-separated file. It fails if another dialect
+// would read the record differently.
 func (t *table) checkGuess(rec record, lastLine int) error {
 	if !t.guessed {
 		return nil
@@ -127,21 +146,21 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 		case t.dialect == Copy && enclosed && strings.Contains(inner, `""`) && !strings.Contains(strings.ReplaceAll(inner, `""`, ""), `"`):
 			return errors.New("a field is quoted as in CSV, but the file began like COPY text: use --format csv or --format copy")
 		case t.dialect == Copy && enclosed && !t.orCSV:
-			t.warn(rec.line, "kept the quotes around a value, as COPY does: use --format csv to remove them")
+			return errors.New("a value has quotes: use --format copy to keep them, or --format csv to remove them")
 		case t.dialect == Copy:
 		case !f.quoted && f.text == copyNull:
 			return errors.New(`\N means null in COPY text, which was not recognized: use --format copy, or --format csv --null '\N'`)
-		case !f.quoted && f.text == "" && mayBeCopy && i < len(t.names):
+		case !f.quoted && f.text == "" && mayBeCopy && t.Key != nil && i < len(t.names):
 			if _, typed := t.types[t.names[i]]; !typed && !t.omit[t.names[i]] {
-				t.warn(rec.line, "read an empty field as null: use --format copy if PostgreSQL's COPY wrote the file")
+				return errors.New("a field is empty: use --format copy if it is an empty string, as in PostgreSQL's COPY, or --format csv if it is null")
 			}
 		case f.quoted:
 			if quotedTabs += strings.Count(f.text, "\t"); mayBeCopy || !allQuoted && f.text != "" && !strings.ContainsAny(f.text, "\"\t\r\n,;") {
-				t.warn(rec.line, "removed the quotes around a value: use --format tsv or --format copy to keep them")
+				return errors.New("a value has quotes: use --format csv to remove them, or --format tsv or --format copy to keep them")
 			}
 		case strings.Contains(f.text, `\`):
 			if _, usual := unescape([]byte(f.text), '\t'); usual {
-				t.warn(rec.line, "kept a backslash as text: use --format copy if PostgreSQL's COPY wrote the file")
+				return errors.New("a backslash may be an escape: use --format copy if PostgreSQL's COPY wrote the file, or --format csv to keep it")
 			}
 		}
 	}
@@ -158,20 +177,39 @@ var nullField = regexp.MustCompile(`(?m)(^|[,;|\t])\\N([,;|\t\r]|$)`)
 // the CSV reader may have taken the escaped quote or separator for the end of the field.
 var mysqlEscape = regexp.MustCompile(`\\([\\0",;|\t\n]|$)`)
 
-// warnOfEscapes warns if a record has a backslash that may be an escape of MySQL or redis-cli. The record may be invalid for that reason.
-func (t *table) warnOfEscapes(rec record) {
+var (
+	// redisText matches printable ASCII in which each backslash begins an escape of redis-cli. A quote rules it
+	// out, because redis-cli writes quotes in a way that is not valid CSV.
+	redisText = regexp.MustCompile(`^([ !#-\[\]-~]|\\[\\nrtab]|\\x[0-9a-f]{2})*$`)
+	// notRedisText matches a bytea value of PostgreSQL, and the start of a Windows path.
+	notRedisText = regexp.MustCompile(`^(\\x[0-9a-f]*$|[A-Za-z]:\\[^\\])`)
+)
+
+// hasRedisEscape reports whether a CSV field looks as if redis-cli has escaped some of its bytes.
+func hasRedisEscape(field string) bool {
+	return strings.Contains(field, `\`) && redisText.MatchString(field) && !notRedisText.MatchString(field)
+}
+
+var errRedisEscape = errors.New(`a field has an escape such as \xc3 or \n: if redis-cli --csv wrote the file, use trivet-export-redis instead; to keep the backslash, use --format csv`)
+
+// checkEscapes fails if no dialect was given, and a record has a backslash that may be an escape of MySQL or redis-cli.
+func (t *table) checkEscapes(rec record) error {
+	if t.Dialect != Detected || t.ownExport {
+		return nil
+	}
 	for i, f := range rec.fields {
 		switch {
 		case !strings.Contains(f.text, `\`):
 		case !f.quoted && f.text == copyNull:
-			t.mayBeEscaped = t.Dialect == Detected && t.dialect == CSV
-		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess already warns about unquoted fields in a guessed dialect
+			t.mayBeEscaped = t.dialect == CSV
+		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess covers unquoted fields in a guessed dialect
 		case t.mayBeEscaped && mysqlEscape.MatchString(f.text):
-			t.warn(rec.line, "kept a backslash as text: if MySQL's INTO OUTFILE wrote the file, export it without a FIELDS clause and use --format copy; otherwise use --format csv")
-		case f.quoted && t.Dialect == Detected && strings.Contains(f.text, `\x`) && kvfile.HasRedisEscape(f.text):
-			t.warn(rec.line, kvfile.RedisEscapeWarning)
+			return errors.New("a backslash may be an escape: if MySQL's INTO OUTFILE wrote the file, export it without a FIELDS clause and use --format copy; otherwise use --format csv")
+		case f.quoted && strings.Contains(f.text, `\x`) && hasRedisEscape(f.text):
+			return errRedisEscape
 		}
 	}
+	return nil
 }
 
 func enclosedInQuotes(text string) (inner string, ok bool) {
@@ -188,7 +226,7 @@ func (t *table) row(rec record) (Row, error) {
 	case rec.err != nil:
 		return Row{}, rec.err
 	case t.dialect != Copy && len(t.names) == 1 && len(rec.fields) == 1 && rec.fields[0].text == `\.` && !rec.fields[0].quoted && t.Dialect == Detected:
-		t.warn(rec.line, `kept the row \. as data: use --format copy if PostgreSQL's COPY or pg_dump wrote the file`)
+		t.doubt = errors.New(`the row is \.: use --format copy if PostgreSQL's COPY or pg_dump wrote the file, or --format csv if it is data`)
 	case t.dialect != Copy && len(t.names) > 1 && len(rec.fields) == 1 && rec.fields[0].text == `\.`:
 		return Row{}, errors.New(`the row is \., which ends the COPY text of PostgreSQL and pg_dump: use --format copy`)
 	case len(rec.fields) > len(t.names):
@@ -200,8 +238,9 @@ func (t *table) row(rec record) (Row, error) {
 	case strings.HasPrefix(rec.fields[0].text, "\ufeff"):
 		return Row{}, errors.New("the row starts with a byte order mark: load concatenated files separately")
 	}
-	if first := strings.TrimRight(rec.fields[0].text, ": "); slices.ContainsFunc(totalLabels, func(label string) bool { return strings.EqualFold(first, label) }) {
-		t.warn(rec.line, "this looks like a row of totals, but is treated as data")
+	if first := strings.TrimRight(rec.fields[0].text, ": "); t.Dialect == Detected && t.dialect == CSV && !t.ownExport &&
+		slices.ContainsFunc(totalLabels, func(label string) bool { return strings.EqualFold(first, label) }) {
+		return Row{}, errors.New("this looks like a row of totals: use --format csv if it is data")
 	}
 	t.members = t.members[:0]
 	for i, f := range rec.fields {
@@ -226,16 +265,16 @@ func (t *table) value(name string, f field, line int) []byte {
 		if _, typed := t.types[name]; t.Null != "" && !typed && !t.omit[name] {
 			if first, seen := t.firstNull[name]; !seen {
 				t.firstNull[name] = f.text
-			} else if (first == "") != (f.text == "") {
-				t.warn(line, fmt.Sprintf("read both %s and empty fields in column %.60q as null: use --format raw-csv to keep empty strings", t.Null, name))
+			} else if (first == "") != (f.text == "") && t.Dialect == Detected {
+				t.doubt = fmt.Errorf("column %.60q has both %s and empty fields: use --format raw-csv if those are empty strings, or --format csv if they are null", name, t.Null)
 			}
 		}
 		return null
 	}
 	if _, typed := t.types[name]; !typed && !f.quoted && !t.omit[name] && t.dialect != Copy {
 		switch {
-		case f.text == `\N` || f.text == "NULL":
-			t.warn(line, fmt.Sprintf("kept %s in column %.60q as text: use --null '%[1]s' if it means null", f.text, name))
+		case (f.text == copyNull || f.text == "NULL") && t.Dialect == Detected && t.Null == "":
+			t.doubt = fmt.Errorf("column %.60q has %s: use --null '%[2]s' if it means null, or --format csv if it is text", name, f.text)
 		case strings.TrimSpace(f.text) != f.text:
 			t.warn(line, fmt.Sprintf("kept the spaces around a value in column %.60q", name))
 		}
@@ -243,13 +282,17 @@ func (t *table) value(name string, f field, line int) []byte {
 	switch {
 	case t.omit[name]:
 	case t.marked && strings.Contains(f.text, "E+") && roundedID.MatchString(f.text):
-		t.warn(line, fmt.Sprintf("a spreadsheet may have rounded a number in column %.60q: format the column as a number, and save it again", name))
+		if _, typed := t.types[name]; !typed && !t.ownExport {
+			t.doubt = fmt.Errorf("a spreadsheet may have rounded a number in column %.60q: format the column as a number and save it again, or give it a --type to accept it", name)
+		}
 	case t.marked, t.exported && f.quoted && (isMarked(f.text) || name == ValueColumn && f.text == textMark):
 		if !t.marked { // warn, because other programs can write the same header as trivet export
 			t.warn(line, "removed a leading apostrophe, as for a file of trivet export: use --format raw-csv to keep it")
 		}
 		f.text = strings.TrimPrefix(f.text, textMark)
-	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text):
+	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text) && !t.ownExport:
+		t.doubt = fmt.Errorf("a value in column %.60q begins with an apostrophe: use --format spreadsheet if that marks text, or --format csv to keep it", name)
+	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text): // an export in RawCSV
 		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))
 	}
 	return jsonobj.AppendString(make([]byte, 0, len(f.text)+2), f.text)

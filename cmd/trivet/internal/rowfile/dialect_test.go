@@ -48,9 +48,10 @@ func TestTabSeparatedDialectIsDetectedOrReportedAsAmbiguous(t *testing.T) {
 	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"C:\\dir"}`, `3 u/2 {"id":"2","s":null}`)
 	assertLines(t, "id\ts\n1\t\"40\"\n", null, `error: line 2: a quoted field in column "s" has different meanings`)
 	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", Options{}, `2 u/1`, `error: line 3: \N means null`)
-	assertLines(t, "id\ts\n1\ta\\nb\n2\t\"40\"\n", Options{}, `2 warning: kept a backslash`, `2 u/1`, `3 warning: removed the quotes`, `3 u/2`)
+	assertLines(t, "id\ts\n1\ta\\nb\n2\t\"40\"\n", Options{}, `error: line 2: a backslash may be an escape`)
 
-	assertLines(t, "id,s\n1,\\N\n2,\n", null, `2 u/1`, `3 warning: read both`, `3 u/2 {"id":"2","s":null}`)
+	assertLines(t, "id,s\n1,\\N\n2,\n", null, `2 u/1`, `error: line 3: column "s" has both`)
+	assertLines(t, "id,s\n1,\\N\n2,\n", Options{Null: `\N`, Dialect: CSV}, `2 u/1`, `3 u/2 {"id":"2","s":null}`)
 	assertLines(t, "id,s\n1,\\N\n2,\n", Options{Null: `\N`, Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":null}`, `3 u/2 {"id":"2","s":""}`)
 
 	const quotes = "id\ts\n1\t\"a\n2\tb\"\n"
@@ -124,7 +125,7 @@ func TestCSVExportLoadsUnchangedAfterASpreadsheetResavesIt(t *testing.T) {
 	const document = `{"id":"7","zip":"01067","s":"'a"}`
 	for _, columns := range [][]string{{KeyColumn, "id", "zip", "s"}, {"id", "zip", "s"}} {
 		var file strings.Builder
-		w, row := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true}, Fields(kvfile.Pair{Key: []byte("u/7"), Value: []byte(document)})
+		w, row := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true}, new(Writer).Fields(kvfile.Pair{Key: []byte("u/7"), Value: []byte(document)})
 		for _, name := range columns {
 			require.NoError(t, w.Columns.Add(name))
 		}
@@ -158,7 +159,7 @@ func TestColumnNamesWithDigitsOrApostrophesRoundTripInSpreadsheetCSV(t *testing.
 		}
 		document := fmt.Sprintf(`{%q:"x","3d":"+1 2","id":"007"}`, first)
 		require.NoError(t, w.Begin())
-		require.NoError(t, w.Write(Fields(kvfile.Pair{Key: []byte("k"), Value: []byte(document)})))
+		require.NoError(t, w.Write(new(Writer).Fields(kvfile.Pair{Key: []byte("k"), Value: []byte(document)})))
 		require.NoError(t, w.Out.Flush())
 		require.Contains(t, file.String(), `,"3d","id"`)
 		saved := "'" + first + ",3d,'id\nx,'+1 2,'007\n" // release 0.5 announced its marks
@@ -190,13 +191,13 @@ func FuzzCopyTextKeepsValues(f *testing.F) {
 	})
 }
 
-// COPY text without a null is read as CSV. Wherever that differs, a warning must name the format.
-func TestCopyTextWithoutNullsIsReadAsCSVWithAWarning(t *testing.T) {
+// COPY text without a null is read as CSV. Wherever that differs, an error must name the format.
+func TestCopyTextWithoutNullsIsRefusedWhereCSVDiffers(t *testing.T) {
 	columns := Options{Columns: []string{"id", "s"}}
 	assertLines(t, "1\tDoe, J\n2\tRoe, K\n", columns, `1 u/1 {"id":"1","s":"Doe, J"}`, `2 u/2 {"id":"2","s":"Roe, K"}`)
-	assertLines(t, "1\t\n", columns, `1 warning: read an empty field as null: use --format copy`, `1 u/1`)
-	assertLines(t, "1\t\"Hi\"\n2\t\"\"\n", columns, `1 warning: removed the quotes`, `1 u/1`, `2 warning: removed the quotes`, `2 u/2`)
-	assertLines(t, "1\t\"a\n2\tb\"\n", columns, `1 warning: removed the quotes`, `1 u/1`)
+	assertLines(t, "1\t\n", columns, `error: line 1: a field is empty: use --format copy`)
+	assertLines(t, "1\t\"Hi\"\n2\t\"\"\n", columns, `error: line 1: a value has quotes`)
+	assertLines(t, "1\t\"a\n2\tb\"\n", columns, `error: line 1: a value has quotes`)
 
 	assertLines(t, "1,\"a\tb\"\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`)
 	assertLines(t, "1,a\tb\n2,c\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`, `2 u/2`)
@@ -229,11 +230,11 @@ func TestRemovingLeadingApostrophesWarnsUnlessRequested(t *testing.T) {
 	assertLines(t, file, Options{Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":"'95"}`)
 }
 
-func TestMySQLBackslashEscapesInCSVCauseAWarning(t *testing.T) {
+func TestMySQLBackslashEscapesInCSVAreRefused(t *testing.T) {
 	const file = "1,\"C:\\\\dir\",\\N\n2,\"one\\\ntwo\",3\n"
 	o := Options{Columns: []string{"id", "s", "n"}, Null: `\N`}
-	assertLines(t, file, o, "1 warning: kept a backslash", `1 u/1 {"id":"1","s":"C:\\\\dir"`, "2 warning: kept a backslash", `2 u/2 {"id":"2","s":"one\\\ntwo"`)
-	assertLines(t, `1,"5\" disk",\N`, o, "1 warning: kept a backslash", "1 bad")
+	assertLines(t, file, o, "error: line 1: a backslash may be an escape")
+	assertLines(t, `1,"5\" disk",\N`, o, "error: line 1: a backslash may be an escape")
 	assertLines(t, `1,C:\dir,\N`, o, `1 u/1`)
 	require.Contains(t, read(file, Options{Columns: o.Columns}), "MySQL")
 	assertLines(t, `1,\\host,2`, Options{Columns: o.Columns}, `1 u/1`)
@@ -247,5 +248,5 @@ func TestMySQLBackslashEscapesInCSVCauseAWarning(t *testing.T) {
 
 func TestPgDumpEndMarkerCausesAHintToUseCopyFormat(t *testing.T) {
 	require.Regexp(t, `2 bad: .*use --format copy`, read("1\tmug\n\\.\n\n\n", Options{Columns: []string{"id", "s"}}))
-	require.Regexp(t, `2 warning: .*use --format copy`, read("1\n\\.\n\n\n", Options{Columns: []string{"id"}}))
+	require.Regexp(t, `error: line 2: .*use --format copy`, read("1\n\\.\n\n\n", Options{Columns: []string{"id"}}))
 }

@@ -51,7 +51,7 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 		}
 		if err == nil && o.Dialect == MongoDB {
 			document, err = nil, unwrapMembers(members)
-		} else if err == nil && bytes.IndexByte(text, '$') >= 0 && bytes.Contains(text, []byte(`"$`)) { // IndexByte is a cheap pre-check for Contains
+		} else if err == nil && o.Dialect != PlainJSON && bytes.IndexByte(text, '$') >= 0 && bytes.Contains(text, []byte(`"$`)) { // IndexByte is a cheap pre-check for Contains
 			c.warnOfWrappers(members, line)
 		}
 		if err == nil {
@@ -68,8 +68,8 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 			return err
 		}
 	}
-	if escapes.doubledAt != 0 && !escapes.single && o.Dialect == Detected {
-		warn(escapes.doubledAt, `every backslash in the file is doubled: if COPY or \copy wrote it, use --format copy`)
+	if escapes.doubledAt != 0 && !escapes.single && o.Dialect == Detected && !slices.Contains(firstNames, KeyColumn) {
+		return fmt.Errorf(`line %d: every backslash in the file is doubled: use --format copy if COPY or \copy wrote it, and otherwise --format json`, escapes.doubledAt)
 	}
 	if len(unseen) > 0 && firstNames != nil {
 		var limit string
@@ -107,10 +107,13 @@ func (e *escapeCheck) add(text []byte, line int) bool {
 	if bytes.IndexByte(text, '\\') < 0 {
 		return false
 	}
-	e.single = e.single || bytes.IndexByte(doubledEscape.ReplaceAll(text, nil), '\\') >= 0
+	e.single = e.single || bytes.IndexByte(doubledEscape.ReplaceAll(text, nil), '\\') >= 0 || windowsPath.Match(text)
 	e.doubledAt = cmp.Or(e.doubledAt, line)
 	return true
 }
+
+// windowsPath matches the start of a string such as C:\temp, which has four backslashes in COPY text.
+var windowsPath = regexp.MustCompile(`"[A-Z]:\\\\[a-z]`)
 
 var doubledEscape = regexp.MustCompile(`\\\\(["/bfnrtu]|\\\\)`)
 

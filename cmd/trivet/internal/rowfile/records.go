@@ -22,6 +22,8 @@ type field struct {
 type record struct {
 	fields []field
 	line   int
+	// unterminated is set if the input ends in an unquoted field.
+	unterminated bool
 	// err is a syntax error that does not affect later records.
 	err error
 }
@@ -118,6 +120,7 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 			if last = c != r.separator; last {
 				r.lines++
 			}
+			rec.unterminated = err == io.EOF && !quoted
 			r.addField(rec, quoted)
 			return last, nil
 		case c == ' ' && (quoted || r.trim && len(r.text) == 0):

@@ -3,6 +3,7 @@ package rowfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -36,10 +37,13 @@ const (
 	Copy
 	// MongoDB is Extended JSON, whose typed values are converted to plain JSON.
 	MongoDB
+	// PlainJSON is JSON without escapes or typed values, even if it looks like Copy or MongoDB.
+	PlainJSON
 )
 
-// Options describes a file and the documents to build from it. Only Key is required.
+// Options describes a file and the documents to build from it.
 type Options struct {
+	// Key is nil for a list of keys and values, to which only Dialect, Columns, Separator and Encoding apply.
 	Key     Template
 	Dialect Dialect
 	// Recognized, if set, is called with a description of the file's format before the first row.
@@ -93,6 +97,10 @@ type Row struct {
 	kvfile.Pair
 	// Expired reports whether the row's expiry time has passed.
 	Expired bool
+	// Padded reports whether the key or value in a table of two columns begins or ends with a space or tab.
+	Padded bool
+	// Unterminated is set if the file ends in an unquoted field of this row, which may therefore be truncated.
+	Unterminated bool
 	// Err is set if the row is invalid. Only Line is meaningful then.
 	Err error
 }
@@ -106,12 +114,13 @@ const lookaheadBytes = 256 << 10
 var jsonStart = regexp.MustCompile(`^\s*(\{|\[\s*([\[\]{"0-9]|$))`)
 
 // Read calls visit for each row, valid or not, and stops at the first error that visit returns. visit may retain the row.
-// Read also fails if the rest of the file cannot be parsed, or if an option names a column that the file lacks.
+// Read also fails if the rest of the file cannot be parsed, if an option names a column that the file lacks, or if a
+// value suggests that a detected dialect is wrong. That can happen as late as the end of the file.
 func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) error {
 	raw := bufio.NewReader(r)
 	start, _ := raw.Peek(len(byteOrderMark)) // the next read returns the error again
 	hasBOM := string(start) == byteOrderMark
-	in := bufio.NewReaderSize(decode(raw, o.Encoding), lookaheadBytes)
+	in := bufio.NewReaderSize(textfile.NewEncodedReader(raw, cmp.Or(o.Encoding, encoding.Nop)), lookaheadBytes)
 	head, err := in.Peek(lookaheadBytes)
 	if err != nil && err != io.EOF {
 		return err
@@ -121,17 +130,21 @@ func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) e
 		return errors.New("this is a workbook or an archive: save the sheet as CSV")
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
 		return errors.New("the file is compressed: pipe it through gunzip, and pass - as the file name")
-	case bytes.IndexByte(head[:min(4, len(head))], 0) >= 0:
+	case bytes.IndexByte(head[:min(2, len(head))], 0) >= 0, o.Key != nil && bytes.IndexByte(head[:min(4, len(head))], 0) >= 0:
 		return errors.New("line 1 has a NUL byte and may be UTF-16 without a byte order mark: save the file as UTF-8")
 	case len(bytes.TrimSpace(head)) == 0 && err != nil:
 		warn(1, "the input is empty")
 		return nil
+	case o.Key == nil:
+		return readPairs(in, head, &o, visit, warn)
 	case jsonStart.Match(head) && o.Columns == nil && o.Separator == 0:
 		o.recognize(describeJSON(head, o.Dialect))
 		if o.Dialect == Copy {
 			in = bufio.NewReaderSize(&copiedJSON{records: recordReader{in: in, dialect: Copy, separator: '\t'}}, lookaheadBytes)
 		}
 		return readJSON(in, &o, visit, warn)
+	case o.Dialect == PlainJSON:
+		return errNotJSON
 	case o.Dialect == MongoDB:
 		return errors.New("--format mongo needs JSON, which mongoexport writes by default")
 	}
@@ -153,18 +166,7 @@ func withLastLine(err error, first, last int) error {
 	return fmt.Errorf("%w (the row ends in line %d)", err, last)
 }
 
-// decode converts r to UTF-8. A byte order mark takes precedence over enc.
-func decode(r io.Reader, enc encoding.Encoding) io.Reader {
-	if enc == nil {
-		return textfile.NewReader(r)
-	}
-	in := bufio.NewReader(r)
-	switch head, _ := in.Peek(2); string(head) {
-	case "\xef\xbb", "\xff\xfe", "\xfe\xff":
-		return textfile.NewReader(in)
-	}
-	return enc.NewDecoder().Reader(in)
-}
+var errNotJSON = errors.New("--format json needs JSON objects")
 
 var errNotUTF8 = fmt.Errorf("%w, or specify its encoding, as in --encoding windows-1252", textfile.ErrNotUTF8)
 

@@ -95,7 +95,8 @@ func TestIgnoredOrInvalidInputIsAlwaysReported(t *testing.T) {
 	for file, want := range map[string][]string{
 		"Users, 2026;\n\nID;a\n1;x\n":        {`1 warning: ignored "Users, 2026" above the header`, `4 u/1 {"ID":"1","a":"x"}`},
 		",id\n0,1\n":                         {`2 warning: ignored column 1`, `2 u/1 {"id":"1"}`},
-		"id,a\n1,NULL\n2,x \n":               {`2 warning: kept NULL`, `2 u/1`, `3 warning: kept the spaces`, `3 u/2 {"id":"2","a":"x "}`},
+		"id,a\n1,NULL\n":                     {`error: line 2: column "a" has NULL`},
+		"id,a\n1,y\n2,x \n":                  {`2 u/1`, `3 warning: kept the spaces`, `3 u/2 {"id":"2","a":"x "}`},
 		"id,a\n1,x,\n2\n,x\nid,a\n3,5\" x\n": {`2 bad: the row has 3 columns`, `3 bad: the row has 1 of 2`, `4 bad: the key column "id" is empty`, `5 bad: the row repeats`, `6 u/3`},
 		"id,a,\n1,x,y\n2,\"x\"y,\n3,\xe4,\n": {`2 bad: column 3 has a value but no name`, `3 bad: unexpected text after`, `4 bad: not UTF-8`},
 		"id\n1.23457E+18\n":                  {`2 bad: column "id": invalid value "1.23457E+18": a spreadsheet`},
@@ -190,9 +191,10 @@ func TestAKeyCanNameANestedField(t *testing.T) {
 	require.Contains(t, read(row, o), "error:", "the field would be stored")
 }
 
-func TestDoublyEscapedJSONStringsCauseAWarning(t *testing.T) {
-	for text, doubled := range map[string]bool{`a\\nb`: true, `C:\\\\x`: true, `a\nb`: false, `C:\\Users\\tom`: false, `ab`: false} {
-		require.Equal(t, doubled, strings.Contains(read(`{"id":"`+text+`"}`, Options{}), "warning"), text)
+func TestDoublyEscapedJSONStringsNeedAFormat(t *testing.T) {
+	for text, doubled := range map[string]bool{`a\\nb`: true, `C:\\\\x`: true, `a\nb`: false, `C:\\Users\\tom`: false, `C:\\temp`: false, `ab`: false} {
+		require.Equal(t, doubled, strings.Contains(read(`{"id":"`+text+`"}`, Options{}), "--format json"), text)
+		require.NotContains(t, read(`{"id":"`+text+`"}`, Options{Dialect: PlainJSON}), "error", text)
 	}
 }
 
@@ -220,8 +222,8 @@ func TestCellsThatASpreadsheetWouldConvertGetALeadingApostrophe(t *testing.T) {
 	}
 }
 
-func TestSpreadsheetTotalsRowCausesAWarning(t *testing.T) {
-	require.Contains(t, read("id,n\n1,2\nTotal:,2\n", Options{}), "3 warning: this looks like a row of totals")
+func TestSpreadsheetTotalsRowIsABadRow(t *testing.T) {
+	require.Contains(t, read("id,n\n1,2\nTotal:,2\n", Options{}), "3 bad: this looks like a row of totals")
 }
 
 func TestFieldsNamedLikeTheBase64ColumnsLoadWhole(t *testing.T) {

@@ -2,6 +2,7 @@ package rowfile
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -22,8 +23,8 @@ const (
 	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Document rejects, or that has
 	// a field named like one of these columns.
 	ValueColumn = "trivet_value"
-	// Key64Column and Value64Column have the base64 of a key or value that is not UTF-8. KeyColumn is then null, or
-	// ValueColumn is absent.
+	// Key64Column and Value64Column have the base64 of a key or value that is not UTF-8, or that has a NUL byte, which
+	// PostgreSQL refuses in text. KeyColumn is then null, or ValueColumn is absent.
 	Key64Column   = "trivet_key64"
 	Value64Column = "trivet_value64"
 )
@@ -32,13 +33,27 @@ func isReserved(name string) bool {
 	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == ValueColumn || name == Key64Column || name == Value64Column
 }
 
+// isText reports whether a key or value can be written without base64.
+func isText(data []byte) bool { return utf8.Valid(data) && bytes.IndexByte(data, 0) < 0 }
+
+// needsBase64 reports whether a key or value is written to a base64 column. UTF-8 is, only if that column is written.
+func (w *Writer) needsBase64(data []byte, column string) bool {
+	return !isText(data) && (!w.Selected || w.Columns.Has(column) || !utf8.Valid(data))
+}
+
+// wantsWholeValues reports whether a value's column is selected, but no field of a document.
+func (w *Writer) wantsWholeValues() bool {
+	return w.Selected && (w.Columns.Has(ValueColumn) || w.Columns.Has(Value64Column)) &&
+		!slices.ContainsFunc(w.Columns.names, func(name string) bool { return !isReserved(name) })
+}
+
 // Fields returns the row that represents a pair.
-func Fields(p kvfile.Pair) []jsonobj.Member {
+func (w *Writer) Fields(p kvfile.Pair) []jsonobj.Member {
 	text := func(name, value string) jsonobj.Member {
 		return jsonobj.Member{Name: name, Value: jsonobj.AppendString(nil, value)}
 	}
 	row := append(make([]jsonobj.Member, 0, 16), text(KeyColumn, string(p.Key)))
-	if !utf8.Valid(p.Key) {
+	if w.needsBase64(p.Key, Key64Column) {
 		row[0].Value = null
 		row = append(row, text(Key64Column, base64.StdEncoding.EncodeToString(p.Key)))
 	}
@@ -48,14 +63,14 @@ func Fields(p kvfile.Pair) []jsonobj.Member {
 	if p.TTL > 0 {
 		row = append(row, text(TTLColumn, p.TTL.String()))
 	}
-	if !utf8.Valid(p.Value) {
-		return append(row, text(Value64Column, base64.StdEncoding.EncodeToString(p.Value)))
-	}
-	if document := jsonobj.Document(p.Value); document != nil && document[0] == '{' {
+	if document := jsonobj.Document(p.Value); document != nil && document[0] == '{' && utf8.Valid(p.Value) && !w.wantsWholeValues() {
 		all := jsonobj.AppendMembers(row, document)
 		if !slices.ContainsFunc(all[len(row):], func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
 			return all
 		}
+	}
+	if w.needsBase64(p.Value, Value64Column) {
+		return append(row, text(Value64Column, base64.StdEncoding.EncodeToString(p.Value)))
 	}
 	return append(row, text(ValueColumn, string(p.Value)))
 }
@@ -139,7 +154,7 @@ func (w *Writer) Begin() error {
 	return err
 }
 
-// NeedsMarks reports whether any cell of a row returned by [Fields] needs a mark. It may be called before
+// NeedsMarks reports whether any cell of a row returned by [Writer.Fields] needs a mark. It may be called before
 // Begin.
 func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
 	return slices.ContainsFunc(row, w.marks)
@@ -151,7 +166,7 @@ func (w *Writer) marks(m jsonobj.Member) bool {
 	return w.Format == SpreadsheetCSV && (needsMark(m.Value) || m.Name == ValueColumn && string(m.Value) == `""`)
 }
 
-// Write writes a row returned by [Fields].
+// Write writes a row returned by [Writer.Fields].
 func (w *Writer) Write(row []jsonobj.Member) error {
 	if len(w.cells) == 0 {
 		return w.writeLine(row, false)
@@ -164,6 +179,8 @@ func (w *Writer) Write(row []jsonobj.Member) error {
 			w.cells[i].Value = m.Value
 		} else if !w.Selected {
 			return fmt.Errorf("the field %.60q was added during the export: repeat it, or use --columns", m.Name)
+		} else if (m.Name == KeyColumn || m.Name == ValueColumn) && string(m.Value) != "null" && w.Columns.Has(m.Name+"64") {
+			return fmt.Errorf("the row %.200s has text in %s, not base64: add that column to --columns", row[0].Value, m.Name)
 		}
 	}
 	for i := range w.cells {

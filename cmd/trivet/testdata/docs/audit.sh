@@ -40,6 +40,6 @@ delete_through_a_follower() {
 lose_the_prefix_and_its_history() {
   trivet delete --prefix carts/
   trivet put carts/bob newer
-  trivet compact 7
-  soon trivet restore --from "$target" --to 7 --prefix carts/ -o latest.jsonl
+  trivet compact 9
+  soon trivet restore --from "$target" --to 9 --prefix carts/ -o latest.jsonl
 }

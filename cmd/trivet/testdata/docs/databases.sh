@@ -54,6 +54,35 @@ redis-cli -e -x SET shop:large:text <large.txt
   echo 'LPUSH jobs 1'
 } | redis-cli >/dev/null
 
+# refuse_partial_sources requires that the guide's exports fail when they can see only a part of the data.
+refuse_partial_sources() {
+  psql -Xc "CREATE ROLE service LOGIN; GRANT SELECT ON users TO service;
+    ALTER TABLE users ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON users USING (id < 9)"
+  PGUSER=service refuses 'row-level security' export_users
+
+  refuses 'select the database' trivet-export-redis 'shop:*' -- -n 99
+  refuses 'log in' trivet-export-redis 'shop:*' -- -a unneeded
+  redis-cli -e ACL SETUSER blind on '>secret' '~*' +@all -info
+  refuses 'run INFO' trivet-export-redis 'shop:*' -- --user blind -a secret
+  redis-cli -e SET distant 1 EX 1800000000000
+  refuses '"distant" expires' trivet-export-redis distant
+  (
+    redis-cli() { command redis-cli -s "$PGHOST/redis" "$@" && command redis-cli -s "$PGHOST/redis" SWAPDB 1 2 >/dev/null; }
+    refuses SWAPDB trivet-export-redis 'shop:*'
+  )
+
+  redis-server --port 0 --unixsocket "$PGHOST/replica" --save '' --replicaof 127.0.0.1 0 &
+  soon redis-cli -s "$PGHOST/replica" -e PING
+  refuses 'lost its primary' trivet-export-redis '*' -- -s "$PGHOST/replica"
+  redis-cli -s "$PGHOST/replica" SHUTDOWN
+}
+
+# refuses TEXT COMMAND... requires that a command fails, and that its error contains a text.
+refuses() {
+  if "${@:2}" >/dev/null 2>refusal; then return 1; fi
+  grep -F "$1" refusal
+}
+
 write_after_the_copy() {
   psql -Xc "DELETE FROM users WHERE id BETWEEN 101 AND 150;
     INSERT INTO users (email) VALUES ('101@example.com'), ('new@example.com');
@@ -97,20 +126,34 @@ go_back_wrongly() {
   if sed 's|export users/|export user/|' back.sh | bash; then return 1; fi
   trivet put users/stray '{}'
   if bash back.sh; then return 1; fi
+  trivet put users/stray '{"id":9999,"email":"a\u0000b"}'
+  refuses 'unsupported Unicode escape' bash back.sh
   trivet delete users/stray
   [ "$(psql -XAtc 'TABLE users' -c 'TABLE invoices' | cksum)" = "$before" ]
+}
+
+# check_binary_values reads bytes that are text, that are not, and that have a NUL, with the reference's expression.
+check_binary_values() {
+  local expression
+  expression=$(grep -o 'coalesce(decode[^`]*' "$TESTDATA/../../../../docs/reference/migration.md")
+  printf '\10\7' | trivet put blobs/1
+  printf '\10\310' | trivet put blobs/2
+  printf '\0\5' | trivet put blobs/3
+  [ "$(trivet export blobs/ | psql -XAtq -c 'CREATE TEMP TABLE raw (j jsonb)' -c "COPY raw FROM STDIN CSV QUOTE e'\x01' DELIMITER e'\x02'" \
+    -c "SELECT encode($expression, 'hex') FROM raw" | xargs)" = '0807 08c8 0005' ]
 }
 
 # check_the_way_back requires that only the rows that changed in Trivet were written. It then copies the trigger's
 # changes to Trivet, because the guide shows the comparison for a table without a trigger.
 check_the_way_back() {
   local id
+  check_binary_values
   psql -XAtc 'SELECT joined FROM users WHERE id = 2003' | grep 12:00
   [ "$(psql -XAtc 'SELECT count(*) FROM invoices')" = 1949 ]
   [ "$(psql -XAtc "SELECT settings = 'null' FROM users WHERE id = 7")" = t ]
   export_users
   [ "$({ load_users --compare || :; } | grep -v ^prefix | xargs)" = 'changed users/2003 changed users/5 changed users/6' ]
   for id in 2003 5 6; do
-    grep "^{\"id\":$id," users.jsonl | trivet load - --key 'users/{id}' --type joined=time --timezone Europe/Berlin
+    grep "^{\"id\":$id," users.jsonl | trivet load - --merge --key 'users/{id}' --type joined=time --timezone Europe/Berlin
   done
 }

@@ -1,4 +1,4 @@
-package kvfile
+package rowfile
 
 import (
 	"errors"
@@ -6,14 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/kvfile"
 )
 
-// read returns the pairs as text.
-func read(text string) (pairs []string, err error) {
-	err = Read(strings.NewReader(text), func(p Pair) error {
+// pairsOf returns the pairs as text.
+func pairsOf(text string) (pairs []string, err error) {
+	err = eachPair(text, func(p Row) error {
 		pairs = append(pairs, fmt.Sprintf("%d %q=%q %d", p.Line, p.Key, p.Value, p.Lease))
 		return nil
 	}, ignore)
@@ -22,12 +23,8 @@ func read(text string) (pairs []string, err error) {
 
 func ignore(int, string) {}
 
-func utf16le(text string) string {
-	b := []byte{0xff, 0xfe}
-	for _, unit := range utf16.Encode([]rune(text)) {
-		b = append(b, byte(unit), byte(unit>>8))
-	}
-	return string(b)
+func eachPair(file string, visit func(Row) error, warn kvfile.WarnFunc) error {
+	return Read(strings.NewReader(file), Options{}, visit, warn)
 }
 
 func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
@@ -43,7 +40,7 @@ func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
 		"JSON, UTF-16":   utf16le(`{"key":"a","value":"1"}` + "\r\n" + `{"key":"b ü","value":"2,\"3\""}` + "\r\n"),
 		"JSON in base64": `{"key64":"YQ==","value64":"MQ=="}` + "\n" + `{"key":"b ü","value64":"MiwiMyI="}` + "\n\n",
 	} {
-		pairs, err := read(file)
+		pairs, err := pairsOf(file)
 		require.NoError(t, err, name)
 		require.Equal(t, two, pairs, name)
 	}
@@ -54,6 +51,10 @@ func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
 		"\n\na,\"x\ny\"\n\nb,\n": {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
 		"\n{\"key64\":\"/w==\",\"value\":\"\",\"lease\":5}\n": {`2 "\xff"="" 5`},
 		strings.Repeat(" ", 300) + "\na,\nb,1\n":              {`2 "a"="" 0`, `3 "b"="1" 0`},
+		"Settings,\nvalue,key\n1,a\n":                         {`3 "a"="1" 0`},
+		"Settings\n\nkey|value\ra|5\" pipe\r":                 {`4 "a"="5\" pipe" 0`},
+		"a\t1\rb\t2\r":                                        {`1 "a"="1" 0`, `2 "b"="2" 0`},
+		"a,1|2\n":                                             {`1 "a"="1|2" 0`},
 		"value,key\n1,a\n":                                    {`2 "a"="1" 0`},
 		",,\nkey,value,\na,1,\n,\n \t\n,,\nb,,\n":             {`3 "a"="1" 0`, `7 "b"="" 0`},
 		" \n a,1\n\" \",\" \"\n":                              {`2 " a"="1" 0`, `3 " "=" " 0`},
@@ -61,10 +62,10 @@ func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
 		"key,value\nname,value\na,1\t2\n":                     {`2 "name"="value" 0`, `3 "a"="1\t2" 0`},
 		"sep=;\r\nkey;value\r\na;1,5\r\n":                     {`3 "a"="1,5" 0`},
 		"\"a;b\",1\n":                                         {`1 "a;b"="1" 0`},
-		"a,\"\"\"x\r\ny\r\"\r\nb,\"\r\n\"\r\n":                {`1 "a"="\"x\r\ny\r" 0`, `3 "b"="\r\n" 0`}, // a value keeps its line ends
+		"a,\"\"\"x\r\ny\r\"\r\nb,\"\r\n\"\r\n":                {`1 "a"="\"x\r\ny\r" 0`, `4 "b"="\r\n" 0`}, // a value keeps its line ends
 		`{"key":"\ud83d\ude00\\ud800","value":"\ufffd"}`:      {`1 "😀\\ud800"="�" 0`},
 	} {
-		pairs, err := read(file)
+		pairs, err := pairsOf(file)
 		require.NoError(t, err, file)
 		require.Equal(t, want, pairs, "%q", file)
 	}
@@ -79,23 +80,20 @@ func TestReadErrorsNameTheInvalidLine(t *testing.T) {
 		"a,1\n,2\n":                            "line 2 has no key",
 		"a,1\n\nb,\"2\n":                       "line 3: ",
 		"a,1\nb,\xe4\n":                        "line 2: not UTF-8 text",
-		"a,1\n5\" pipe,12\n":                   "line 2: ",
-		"a\t1,5\nb\t2,5\n":                     "line 1 has a tab",
-		"Name;Value\na;1\n":                    "line 1 may be a header: if so, name its columns key and value; otherwise add key;value as the first line",
+		"a\t1,5\nb\t2,5\n":                     "the separator is ambiguous",
+		"Name;Value\na;1\n":                    "line 1 may be a header",
 		"key,val\na,1\n":                       "line 1 may be a header",
 		"value,name\n1,a\n":                    "line 1 may be a header",
 		"key,value\ngreeting,Hello,\n":         "line 2 has 3 columns, but earlier lines have 2",
 		"greeting,Hello,\nb,2\n":               "line 2 has 2 columns, but earlier lines have 3",
 		",a,1\n":                               "line 1 has 3 columns, expected a key and a value",
-		"\"\"\na;1,5\n":                        "line 1 has 1 columns",
-		"\t1,5\n":                              "line 1 has a tab",
-		"Settings,\nvalue,key\n1,a\n":          "line 2 is a header but not the first line",
+		"\"\"\na;1,5\n":                        "the separator is ambiguous",
+		"\t1,5\n":                              "the separator is ambiguous",
+		"b,2\nvalue,key\n1,a\n":                "line 2 is a header, but line 1",
 		"key,value\na,1\nKey,Value\nb,2\n":     "line 3 is a header",
 		"a,1\n\ufeffb,2\n":                     "line 2 begins with a byte order mark",
 		"Settings,\nvalue,name\n1,a\n":         "line 2 may be a header",
 		utf16le("a,1\r\n")[2:]:                 "UTF-16 without a byte order mark",
-		"a,1\rb,2\r":                           "line 1 ends with a bare carriage return",
-		"a\t1\n":                               "separated by tabs",
 		`{"key":"a","value":"1"}` + "\n{":      "line 2: unexpected end of JSON",
 		`{"key":"a"}`:                          "line 1: missing value: was the file written with --keys-only?",
 		`{"revision":5,"items":[{"key":"a"}]}`: "line 1: missing key",
@@ -104,25 +102,24 @@ func TestReadErrorsNameTheInvalidLine(t *testing.T) {
 		`{"key":"a","value":"\\\uDC00\ud83d"}`: "line 1: unpaired surrogate",
 		"{\"key\":\"a\",\n\"value\":\"1\"}":    "one object per line",
 	} {
-		_, err := read(file)
+		_, err := pairsOf(file)
 		require.ErrorContains(t, err, why, "%q", file)
 	}
 	stop := errors.New("stop")
-	require.Equal(t, stop, Read(strings.NewReader("a,1"), func(Pair) error { return stop }, ignore))
+	require.Equal(t, stop, eachPair("a,1", func(Row) error { return stop }, ignore))
 }
 
 func TestSpacesAroundACSVFieldAreKeptAndFlagged(t *testing.T) {
-	var got []Pair
-	require.NoError(t, Read(strings.NewReader("a b,1 2\nc ,3\nd, 4\n"), func(p Pair) error { got = append(got, p); return nil }, ignore))
-	require.Equal(t, []Pair{
-		{Key: []byte("a b"), Value: []byte("1 2"), Line: 1},
-		{Key: []byte("c "), Value: []byte("3"), Line: 2, Padded: true},
-		{Key: []byte("d"), Value: []byte(" 4"), Line: 3, Padded: true},
-	}, got)
+	var got []string
+	require.NoError(t, eachPair("a b,1 2\nc ,3\nd, 4\n", func(r Row) error {
+		got = append(got, fmt.Sprintf("%s=%s %v", r.Key, r.Value, r.Padded))
+		return nil
+	}, ignore))
+	require.Equal(t, []string{"a b=1 2 false", "c =3 true", "d= 4 true"}, got)
 }
 
 func TestReadParsesTTLsAndJSONValuesInJSONLines(t *testing.T) {
-	for line, want := range map[string]Pair{
+	for line, want := range map[string]kvfile.Pair{
 		`{"key":"a","value":"x","ttl":"30m"}`:               {Value: []byte("x"), TTL: 30 * time.Minute},
 		`{"Key":"a","Value":"x","TTL":1.0005}`:              {Value: []byte("x"), TTL: 1001 * time.Millisecond},
 		`{"key":"a","value":"x","ttl":"1 day 02:00:00"}`:    {Value: []byte("x"), TTL: 26 * time.Hour},
@@ -131,23 +128,19 @@ func TestReadParsesTTLsAndJSONValuesInJSONLines(t *testing.T) {
 		`{"key" : "a", "value" : {"id": 9007199254740993}}`: {Value: []byte(`{"id":9007199254740993}`)},
 		`{"key":"a","json":"x"}`:                            {Value: []byte(`"x"`)},
 	} {
-		var got Pair
-		require.NoError(t, Read(strings.NewReader(line), func(p Pair) error { got = p; return nil }, ignore), line)
+		var got kvfile.Pair
+		require.NoError(t, eachPair(line, func(p Row) error { got = p.Pair; return nil }, ignore), line)
 		want.Key, want.Line = []byte("a"), 1
 		require.Equal(t, want, got, line)
 	}
-	_, err := read(`{"key":"a","value":"x","ttl":1767323045}`)
+	_, err := pairsOf(`{"key":"a","value":"x","ttl":1767323045}`)
 	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1s and 3650 days`)
 }
 
-func TestReadWarnsOfLikelyHeadersAndIgnoredFields(t *testing.T) {
+func TestReadWarnsOnlyOfIgnoredFields(t *testing.T) {
 	for file, want := range map[string]string{
-		"id,email\n1,a@example.com\n":                     `^1 this looks like a header, but is treated as the key "id"[^\n]*\n$`,
-		"\nItem,Price\nA-1,3\nA-2,4\n":                    `^2 this looks like a header[^\n]*\n$`,
-		`{"key":"a","value":"x","ttl":0}`:                 `^1 a ttl of 0 is read as no TTL`,
 		`{"key":"a","value":"x","ttl":-1}`:                `^$`,
-		`a:1,"caf\xc3\xa9"`:                               `^1 kept an escape`,
-		`a:1,"one\ntwo"`:                                  `^1 kept an escape`,
+		`{"key":"a","flags":0,"value":"a b"}`:             `^1 ignored the field "flags"`,
 		`a:1,"{""a"":""\n""}"`:                            `^$`,
 		`a:1,\xdeadbeef`:                                  `^$`,
 		`a:1,C:\temp`:                                     `^$`,
@@ -157,17 +150,17 @@ func TestReadWarnsOfLikelyHeadersAndIgnoredFields(t *testing.T) {
 	} {
 		var got strings.Builder
 		warn := func(line int, text string) { fmt.Fprintln(&got, line, text) }
-		require.NoError(t, Read(strings.NewReader(file), func(Pair) error { return nil }, warn))
+		require.NoError(t, eachPair(file, func(Row) error { return nil }, warn))
 		require.Regexp(t, want, got.String(), file)
 	}
 }
 
-func FuzzRead(f *testing.F) {
+func FuzzPairs(f *testing.F) {
 	f.Add("a,1\nb,2")
 	f.Add(`{"key":"a","value":"1"}`)
 	f.Add(utf16le("a;1"))
 	f.Fuzz(func(t *testing.T, file string) {
-		_ = Read(strings.NewReader(file), func(p Pair) error {
+		_ = eachPair(file, func(p Row) error {
 			require.NotEmpty(t, p.Key)
 			require.Positive(t, p.Line)
 			return nil
@@ -175,16 +168,27 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestBase64ValuesInAConsulExportCauseAnErrorOrWarning(t *testing.T) {
-	const entry = `{"key":"db/port","flags":0,"value":"NTQzMg=="}`
-	_, err := read("[" + entry + "]")
-	require.ErrorContains(t, err, "value64")
-	for file, warns := range map[string]bool{entry: true, `{"key":"a","flags":0,"value":"a b"}`: false, `{"key":"a","value":"NTQzMg=="}`: false} {
-		var warnings string
-		require.NoError(t, Read(strings.NewReader(file), func(p Pair) error {
-			require.Contains(t, file, string(p.Value))
-			return nil
-		}, func(_ int, text string) { warnings += text }))
-		require.Equal(t, warns, strings.Contains(warnings, "base64"), file)
+func TestSuspectKeysAndValuesAreRefusedUnlessAFlagSettlesThem(t *testing.T) {
+	const consul = `{"key":"db/port","flags":0,"value":"NTQzMg=="}`
+	columns, csv := Options{Columns: []string{"key", "value"}}, Options{Dialect: CSV}
+	for _, c := range []struct {
+		file, advice string
+		settled      *Options
+	}{
+		{"id,email\n1,a@example.com\n", "line 1 may be a header.*--columns key,value", &columns},
+		{"\nItem,Price\nA-1,3\nA-2,4\n", "line 2 may be a header.*--columns key,value", &columns},
+		{`a:1,"caf\xc3\xa9"`, "--format csv", &csv},
+		{`a:1,"one\ntwo"`, "--format csv", &csv},
+		{"a:1\tone\\ntwo", "--format copy.*--format csv", &csv},
+		{"price;1,5", "--separator", &Options{Separator: ';'}},
+		{consul, "value64", nil},
+		{"[" + consul + "]", "value64", nil},
+	} {
+		_, err := pairsOf(c.file)
+		require.Error(t, err, c.file)
+		require.Regexp(t, c.advice, err.Error())
+		if c.settled != nil {
+			require.NoError(t, Read(strings.NewReader(c.file), *c.settled, func(Row) error { return nil }, ignore), c.file)
+		}
 	}
 }

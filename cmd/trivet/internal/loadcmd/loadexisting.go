@@ -1,0 +1,72 @@
+package loadcmd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/cmd/trivet/internal/kvfile"
+)
+
+// Without --merge and --if-absent, a load accepts an existing key only if an earlier load of the same row could have
+// written it. That protects newer data, and lets an interrupted load be repeated.
+
+var (
+	errDiffers = errors.New("already has another value or expiry")
+	// errKeyChanged means that a key must be read again.
+	errKeyChanged = errors.New("the key has changed since it was read")
+)
+
+// putUnlessDifferent creates a key, or reconciles the pair with the existing one.
+func (l *fileLoad) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error {
+	const attempts = 5
+	for range attempts {
+		if err := l.putAt(ctx, p, 0); !failedCondition(err) {
+			return err
+		}
+		item, err := l.c.Get(ctx, string(p.Key))
+		if err == nil {
+			err = l.reconcile(ctx, p, item)
+		}
+		if err != errKeyChanged && !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+	}
+	return errDiffers // another client keeps writing the key
+}
+
+// reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. A TTL is restarted
+// instead of compared, because one that is computed from a time differs in every run.
+func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
+	switch permanent := expiryOf(p) == nil; {
+	case !jsonobj.Equal(p.Value, item.Value), permanent != (item.Lease == 0):
+		return errDiffers
+	case permanent:
+		return nil
+	}
+	lease, err := l.c.LeaseInfo(ctx, item.Lease)
+	switch {
+	case errors.Is(err, client.ErrLeaseNotFound):
+		return errKeyChanged
+	case errors.Is(err, client.ErrPermissionDenied): // the lease was granted to another token
+	case err != nil:
+		return err
+	case lease.Lock != "", lease.Pool != "":
+	case !lease.ExpiresAt.IsZero():
+		if p.TTL == 0 && lease.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond {
+			return nil
+		}
+	case p.TTL > 0:
+		if err = l.putAt(ctx, p, item.ModRevision); failedCondition(err) {
+			return errKeyChanged
+		}
+		return err
+	case (time.Until(p.ExpiresAt) - lease.Remaining).Abs() <= expirySlack: // the row was exported from this key
+		return nil
+	}
+	return errDiffers
+}
+
+func failedCondition(err error) bool { return errors.Is(err, client.ErrConflict) && !rejectsRow(err) }

@@ -1,0 +1,60 @@
+package loadcmd
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+func TestALoadCanBeRepeatedButReplacesNothingWithoutMerge(t *testing.T) {
+	s, end := newSyncSite(t), time.Now().Add(time.Hour)
+	var file string
+	for i := range 4 {
+		file += fmt.Sprintf(`{"key":"%d","value":"v","at":%q}`+"\n", i, end.Format(time.RFC3339Nano))
+	}
+	for _, flags := range []string{"", "--ttl 1h", "--key {key}", "--key {key} --ttl 1h", "--key {key} --ttl-column at", "--key {key} --expiry-column at"} {
+		_, err := s.DeleteRange(t.Context(), client.All())
+		require.NoError(t, err)
+		s.load(0, file[:strings.LastIndex(file, "{")], flags)
+		require.Contains(t, s.load(0, file, flags), "loaded 4 keys")
+
+		s.put("0", "newer")
+		s.put("1", string(s.items()["1"].Value), client.WithExpiresAt(end.Add(time.Hour)))
+		_, err = s.Delete(t.Context(), "2")
+		require.NoError(t, err)
+		before := s.items()
+		require.Regexp(t, "(?s)loaded 2 keys\nleft out 2 .*--merge", s.load(cli.ExitNo, file, flags+" --skip-bad-rows"))
+		s.load(0, file, flags+" --if-absent")
+		require.Equal(t, before["0"], s.items()["0"], flags)
+		require.Equal(t, before["1"], s.items()["1"], flags)
+		s.load(0, file, flags+" --merge")
+		s.load(0, file, flags+" --compare")
+	}
+}
+
+func TestDoubtfulLinesStopAPipeBeforeItsFirstWrite(t *testing.T) {
+	s := newSyncSite(t)
+	const first = `{"key":"a","value":"1"}` + "\n"
+	for line, flag := range map[string]string{
+		`{"key":"a","value":"2"}`:           "--merge",
+		`{"key":"b","value":"2","ttl":0}`:   "--leased",
+		`{"key":"b","value":"2","lease":7}`: "--leased",
+	} {
+		status, _, stderr := loadRows(t, s.cluster, first+line)
+		require.Equal(t, cli.ExitUsage, status)
+		require.Contains(t, stderr, flag)
+		require.Empty(t, s.items())
+		s.load(0, first+line, "--skip-bad-rows")
+		require.Len(t, s.items(), 1)
+		s.load(0, first+line, flag)
+		_, err := s.DeleteRange(t.Context(), client.All())
+		require.NoError(t, err)
+	}
+	s.load(0, first+first, "")
+}
