@@ -186,7 +186,9 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	var refusal error
 	l.log.progress.Show("checking for duplicate keys")
 	if err = l.keysErr; err == nil {
+		l.distinct = true
 		err = l.keys.Each(func(first, repeat duplicates.Entry) error {
+			l.distinct = false
 			duplicate := fmt.Errorf("duplicate key %.200q, first on line %d", repeat.Key, first.Line)
 			switch {
 			case l.allowsDuplicates(), l.rows == nil && first.Sum == repeat.Sum:
@@ -207,6 +209,7 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	case !l.allowsDuplicates(), l.pairs != nil:
 		return dropped, duplicatesError(err)
 	default:
+		l.distinct = false
 		l.log.printf("warning: %s: %v", l.log.name, duplicatesError(err))
 	}
 	return dropped, nil

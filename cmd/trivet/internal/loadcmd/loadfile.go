@@ -54,6 +54,8 @@ type fileLoad struct {
 
 	log  loadLog
 	keys duplicates.Finder
+	// distinct is set once the check has found that no key occurs twice.
+	distinct bool
 	// keysErr is the reason why duplicate detection was abandoned.
 	keysErr error
 	// keyDepth is the greatest depth of the keys in a comparison with --key, and hasRows is set if there are any.

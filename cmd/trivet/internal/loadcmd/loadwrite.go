@@ -17,7 +17,7 @@ import (
 const (
 	// loadWriters is the maximum number of single-key writes in flight: enough to fill the cluster's batches.
 	loadWriters = 256
-	// Without --if-absent, the rows of a table are grouped into transactions, which cost the members much less
+	// Without --if-absent, rows with distinct keys are grouped into transactions, which cost the members much less
 	// than single writes. A group ends at groupRows or groupBytes, and up to groupWriters groups are in flight.
 	groupRows, groupBytes, groupWriters = 128, 64 << 10, 8
 	// maxWaitingBytes is the approximate memory limit for values waiting to be written.
@@ -31,7 +31,7 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	defer cancel(nil)
 	var writers sync.WaitGroup
 	queues, groupSize := make([]chan []kvfile.Pair, loadWriters), 1
-	if l.rows != nil && !l.ifAbsent { // transactions pay off: the keys are distinct, and few writes will fail
+	if (l.rows != nil || l.distinct && !l.hasJobs) && !l.ifAbsent { // transactions pay off: the keys are distinct, and few writes will fail
 		queues, groupSize = queues[:groupWriters], groupRows
 	}
 	for i := range queues {
@@ -200,11 +200,20 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 	txn := l.c.Txn()
 	for _, p := range group {
 		if txn.Then(opPut(p)); !l.overwrite {
-			txn.If(client.Absent(string(p.Key))).Else(client.OpGet(string(p.Key)))
+			txn.If(client.Absent(string(p.Key)))
 		}
 	}
-	switch res, err := txn.Commit(ctx); {
-	case err == nil && !res.Succeeded:
+	res, err := txn.Commit(ctx)
+	someExist := err == nil && !res.Succeeded
+	if someExist {
+		txn = l.c.Txn()
+		for _, p := range group {
+			txn.Then(client.OpGet(string(p.Key)))
+		}
+		res, err = txn.Commit(ctx)
+	}
+	switch {
+	case err == nil && someExist:
 		concurrently(func(i int) error {
 			if got := res.Results[i].Get; got.Found {
 				if err := l.reconcile(ctx, group[i], got.Item); err != errKeyChanged {
