@@ -20,22 +20,17 @@ const migrationInterval = 30 * time.Minute
 //
 // A store that is in use calls Migrate in the background every 30 minutes.
 func (s *Store) Migrate(ctx context.Context) error {
-	// The two ranges leave out the hashed keys. The character after the semicolon is <.
-	for _, bounds := range [][2]string{{"", hashMark}, {"sha256<", "\xff"}} {
-		start, end := s.prefix+bounds[0], s.prefix+bounds[1]
-		// With After, the listing can outlast the history.
-		for item, err := range s.client.List(ctx, client.Between(start, end), client.After(start), client.KeysOnly()) {
-			if err != nil {
-				return err
-			}
-			if token, ok := s.oldToken(item.Key); ok {
-				if err := s.move(ctx, token); err != nil {
-					return err
-				}
-			}
+	move := func(item client.Item) error {
+		if token, ok := s.oldToken(item.Key); ok {
+			return s.move(ctx, token)
 		}
+		return nil
 	}
-	return nil
+	// The two ranges leave out the hashed keys. The character after the semicolon is <.
+	if err := s.scan(ctx, "", hashMark, false, move); err != nil {
+		return err
+	}
+	return s.scan(ctx, "sha256<", afterNames, false, move)
 }
 
 // migrateIfDue starts a migration, which ends by the time of the next one, or when the client is closed.

@@ -1,12 +1,14 @@
 package scsstore_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
@@ -95,5 +97,48 @@ func TestAMigrationLeavesTheKeysOfOtherStoresAlone(t *testing.T) {
 		before := storedKeys(t, c)
 		require.NoError(t, s.Migrate(t.Context()))
 		require.Equal(t, before, storedKeys(t, c))
+	})
+}
+
+func TestNoHookHasATokenWhileManyOldSessionsAreListedOrMoved(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, _ *scsstore.Store) {
+		const batches, perBatch = 3, 400 // more than a page
+		for batch := range batches {
+			txn := cluster.Client().Txn()
+			for i := range perBatch {
+				key := fmt.Sprint("sessions/cookie", batch*perBatch+i)
+				txn.Then(client.OpPut(key, []byte("ann"), client.WithExpiresAt(time.Now().Add(time.Hour))))
+			}
+			_, err := txn.Commit(t.Context())
+			require.NoError(t, err)
+		}
+		cfg := cluster.Config()
+		cfg.OnCall = func(_ context.Context, call client.CallInfo) { // errors begin with the same description
+			assert.NotContains(t, call.Description, "cookie")
+		}
+		c, err := client.Open(t.Context(), cfg)
+		require.NoError(t, err)
+		defer c.Close()
+		s := scsstore.New(c, "")
+
+		sessions, err := s.All()
+		require.NoError(t, err)
+		require.Len(t, sessions, batches*perBatch)
+		require.NoError(t, s.Migrate(t.Context()))
+		keys := storedKeys(t, cluster.Client())
+		require.Len(t, keys, batches*perBatch)
+		require.NotContains(t, strings.Join(keys, " "), "cookie")
+	})
+}
+
+func TestAllReturnsSessionsThatExceedOneResponse(t *testing.T) {
+	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
+		const count = 40
+		for i := range count {
+			require.NoError(t, s.Commit(fmt.Sprint("token", i), make([]byte, 900<<10), time.Now().Add(time.Hour)))
+		}
+		sessions, err := s.All()
+		require.NoError(t, err)
+		require.Equal(t, count, len(sessions))
 	})
 }

@@ -130,13 +130,14 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 // returns their names instead. CommitCtx and DeleteCtx accept such a name, but FindCtx does not, so it is no login.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	sessions := map[string][]byte{}
-	for item, err := range s.client.List(ctx, client.Prefix(s.prefix)) {
-		if err != nil {
-			return nil, err
-		}
+	err := s.scan(ctx, "", afterNames, true, func(item client.Item) error {
 		if name, ok := s.listedName(item.Key); ok && len(item.Value) > 0 {
 			sessions[name] = item.Value
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	s.listed.remember(sessions)
 	return sessions, nil
