@@ -578,7 +578,7 @@ func (x WatchFrame_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchFrame_Type.Descriptor instead.
 func (WatchFrame_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{40, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{43, 0}
 }
 
 type AccessRule_Kind int32
@@ -636,7 +636,7 @@ func (x AccessRule_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Kind.Descriptor instead.
 func (AccessRule_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{66, 0}
 }
 
 type AccessRule_Right int32
@@ -686,7 +686,7 @@ func (x AccessRule_Right) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Right.Descriptor instead.
 func (AccessRule_Right) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63, 1}
+	return file_trivet_proto_rawDescGZIP(), []int{66, 1}
 }
 
 type IndexField_Type int32
@@ -740,7 +740,7 @@ func (x IndexField_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use IndexField_Type.Descriptor instead.
 func (IndexField_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{73, 0}
 }
 
 type SnapshotIndex_State int32
@@ -789,7 +789,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{91, 0}
 }
 
 type HelloReply_Code int32
@@ -845,7 +845,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{102, 0}
 }
 
 type MembershipRequest_Change int32
@@ -912,7 +912,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{131, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -928,7 +928,9 @@ type Item struct {
 	// version counts the writes since creation; 1 at creation.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	// lease is the id of the lease that the key is attached to; 0 for none.
-	Lease         uint64 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`
+	Lease uint64 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`
+	// evictable is true if the cluster may delete the key to make room.
+	Evictable     bool `protobuf:"varint,7,opt,name=evictable,proto3" json:"evictable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1003,6 +1005,13 @@ func (x *Item) GetLease() uint64 {
 		return x.Lease
 	}
 	return 0
+}
+
+func (x *Item) GetEvictable() bool {
+	if x != nil {
+		return x.Evictable
+	}
+	return false
 }
 
 // KeyRange is the keys k with start <= k < end in byte order; an empty end is
@@ -1303,7 +1312,9 @@ type PutOp struct {
 	KeepValue bool `protobuf:"varint,7,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
 	KeepLease bool `protobuf:"varint,8,opt,name=keep_lease,json=keepLease,proto3" json:"keep_lease,omitempty"`
 	// expires_at_ms deletes the key at a Unix time, instead of a lease or a TTL (level 8).
-	ExpiresAtMs   uint64 `protobuf:"varint,9,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	ExpiresAtMs uint64 `protobuf:"varint,9,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	// evictable lets the cluster delete the key to make room (level 12).
+	Evictable     bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1399,6 +1410,13 @@ func (x *PutOp) GetExpiresAtMs() uint64 {
 		return x.ExpiresAtMs
 	}
 	return 0
+}
+
+func (x *PutOp) GetEvictable() bool {
+	if x != nil {
+		return x.Evictable
+	}
+	return false
 }
 
 // DeleteOp deletes one key, or all keys of a range.
@@ -1950,6 +1968,8 @@ type EnqueueOp struct {
 	Group []byte `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
 	// unique merges the request with a job that has the same one and has not started. From level 9.
 	Unique []byte `protobuf:"bytes,5,opt,name=unique,proto3" json:"unique,omitempty"`
+	// replace deletes the waiting jobs with the unique key, instead of merging with one. From level 12.
+	Replace bool `protobuf:"varint,6,opt,name=replace,proto3" json:"replace,omitempty"`
 	// run_at_ms delays the job until a Unix time, instead of delay_ms (level 8).
 	RunAtMs       uint64 `protobuf:"varint,15,opt,name=run_at_ms,json=runAtMs,proto3" json:"run_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2021,6 +2041,13 @@ func (x *EnqueueOp) GetUnique() []byte {
 	return nil
 }
 
+func (x *EnqueueOp) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
 func (x *EnqueueOp) GetRunAtMs() uint64 {
 	if x != nil {
 		return x.RunAtMs
@@ -2039,10 +2066,12 @@ type JobOp struct {
 	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// The following fields are for NACK, from level 8. error says why the attempt failed, dead ends the
 	// job's attempts, and refund does not count this one.
-	Error         []byte `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
-	Dead          bool   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
-	Refund        bool   `protobuf:"varint,8,opt,name=refund,proto3" json:"refund,omitempty"`
-	RetentionMs   uint64 `protobuf:"varint,9,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	Error       []byte `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Dead        bool   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
+	Refund      bool   `protobuf:"varint,8,opt,name=refund,proto3" json:"refund,omitempty"`
+	RetentionMs uint64 `protobuf:"varint,9,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	// unique makes DELETE delete the waiting jobs with this unique key, if any, instead of id. From level 12.
+	Unique        []byte `protobuf:"bytes,10,opt,name=unique,proto3" json:"unique,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2138,6 +2167,13 @@ func (x *JobOp) GetRetentionMs() uint64 {
 		return x.RetentionMs
 	}
 	return 0
+}
+
+func (x *JobOp) GetUnique() []byte {
+	if x != nil {
+		return x.Unique
+	}
+	return nil
 }
 
 // ReceiveOp takes the next ready jobs. It does not wait, and can be neither part of a
@@ -2358,7 +2394,9 @@ type Compare struct {
 	// or_missing treats an empty range as one missing key. Otherwise any comparison holds for it.
 	OrMissing bool `protobuf:"varint,7,opt,name=or_missing,json=orMissing,proto3" json:"or_missing,omitempty"`
 	// field is a JSON Pointer through objects, for FIELD. Empty selects the whole document.
-	Field         string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
+	Field string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
+	// unchanged replaces the target, the relation and the operand, and needs range. From level 12.
+	Unchanged     *Observation `protobuf:"bytes,9,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2449,6 +2487,172 @@ func (x *Compare) GetField() string {
 	return ""
 }
 
+func (x *Compare) GetUnchanged() *Observation {
+	if x != nil {
+		return x.Unchanged
+	}
+	return nil
+}
+
+// Observation describes the keys that a read found in a range. It holds while the range has the same keys, with the
+// same mod_revision.
+type Observation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// digest is a sum over the keys and their mod_revision.
+	Digest uint64 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// entries restricts the observation to a part of an index, whose prefix is the range.
+	Entries       *EntryRange `protobuf:"bytes,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Observation) Reset() {
+	*x = Observation{}
+	mi := &file_trivet_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Observation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Observation) ProtoMessage() {}
+
+func (x *Observation) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Observation.ProtoReflect.Descriptor instead.
+func (*Observation) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Observation) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Observation) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+func (x *Observation) GetEntries() *EntryRange {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// EntryRange is the entries of an index whose encoded values are one of the prefixes, followed by something from
+// start (inclusive) to end (exclusive). Each bound consists of values, and of a key that breaks ties.
+type EntryRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index string                 `protobuf:"bytes,1,opt,name=index,proto3" json:"index,omitempty"`
+	// definition is a hash of the index's definition, on which the encoding depends.
+	Definition    uint64   `protobuf:"fixed64,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	Prefixes      [][]byte `protobuf:"bytes,3,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	StartValues   []byte   `protobuf:"bytes,4,opt,name=start_values,json=startValues,proto3" json:"start_values,omitempty"`
+	StartKey      []byte   `protobuf:"bytes,5,opt,name=start_key,json=startKey,proto3" json:"start_key,omitempty"`
+	EndValues     []byte   `protobuf:"bytes,6,opt,name=end_values,json=endValues,proto3" json:"end_values,omitempty"`
+	EndKey        []byte   `protobuf:"bytes,7,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryRange) Reset() {
+	*x = EntryRange{}
+	mi := &file_trivet_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryRange) ProtoMessage() {}
+
+func (x *EntryRange) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryRange.ProtoReflect.Descriptor instead.
+func (*EntryRange) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *EntryRange) GetIndex() string {
+	if x != nil {
+		return x.Index
+	}
+	return ""
+}
+
+func (x *EntryRange) GetDefinition() uint64 {
+	if x != nil {
+		return x.Definition
+	}
+	return 0
+}
+
+func (x *EntryRange) GetPrefixes() [][]byte {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+func (x *EntryRange) GetStartValues() []byte {
+	if x != nil {
+		return x.StartValues
+	}
+	return nil
+}
+
+func (x *EntryRange) GetStartKey() []byte {
+	if x != nil {
+		return x.StartKey
+	}
+	return nil
+}
+
+func (x *EntryRange) GetEndValues() []byte {
+	if x != nil {
+		return x.EndValues
+	}
+	return nil
+}
+
+func (x *EntryRange) GetEndKey() []byte {
+	if x != nil {
+		return x.EndKey
+	}
+	return nil
+}
+
 // Problem describes why an operation failed.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2489,7 +2693,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2705,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2718,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{17}
+	return file_trivet_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Problem) GetCode() Code {
@@ -2630,7 +2834,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2846,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2859,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{18}
+	return file_trivet_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -2711,6 +2915,7 @@ type Result struct {
 	//	*Result_Job
 	//	*Result_Receive
 	//	*Result_Index
+	//	*Result_Page
 	Result isResult_Result `protobuf_oneof:"result"`
 	// replayed is true if this is the cached result of an earlier write with the same identity.
 	Replayed      bool `protobuf:"varint,12,opt,name=replayed,proto3" json:"replayed,omitempty"`
@@ -2720,7 +2925,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2937,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2950,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{19}
+	return file_trivet_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Result) GetRevision() uint64 {
@@ -2913,6 +3118,15 @@ func (x *Result) GetIndex() *IndexResult {
 	return nil
 }
 
+func (x *Result) GetPage() *RangePage {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Page); ok {
+			return x.Page
+		}
+	}
+	return nil
+}
+
 func (x *Result) GetReplayed() bool {
 	if x != nil {
 		return x.Replayed
@@ -2988,6 +3202,11 @@ type Result_Index struct {
 	Index *IndexResult `protobuf:"bytes,19,opt,name=index,proto3,oneof"`
 }
 
+type Result_Page struct {
+	// page is the result of a Query.
+	Page *RangePage `protobuf:"bytes,20,opt,name=page,proto3,oneof"`
+}
+
 func (*Result_Put) isResult_Result() {}
 
 func (*Result_Delete) isResult_Result() {}
@@ -3020,6 +3239,8 @@ func (*Result_Receive) isResult_Result() {}
 
 func (*Result_Index) isResult_Result() {}
 
+func (*Result_Page) isResult_Result() {}
+
 type PutResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -3031,7 +3252,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3264,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3277,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{20}
+	return file_trivet_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutResult) GetVersion() uint64 {
@@ -3090,7 +3311,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3323,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3336,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{21}
+	return file_trivet_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -3142,7 +3363,7 @@ type GetResult struct {
 
 func (x *GetResult) Reset() {
 	*x = GetResult{}
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3375,7 @@ func (x *GetResult) String() string {
 func (*GetResult) ProtoMessage() {}
 
 func (x *GetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3388,7 @@ func (x *GetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResult.ProtoReflect.Descriptor instead.
 func (*GetResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{22}
+	return file_trivet_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetResult) GetItem() *Item {
@@ -3190,7 +3411,7 @@ type RangeResult struct {
 
 func (x *RangeResult) Reset() {
 	*x = RangeResult{}
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3423,7 @@ func (x *RangeResult) String() string {
 func (*RangeResult) ProtoMessage() {}
 
 func (x *RangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3436,7 @@ func (x *RangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResult.ProtoReflect.Descriptor instead.
 func (*RangeResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{23}
+	return file_trivet_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RangeResult) GetItems() []*Item {
@@ -3248,7 +3469,7 @@ type AddResult struct {
 
 func (x *AddResult) Reset() {
 	*x = AddResult{}
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3481,7 @@ func (x *AddResult) String() string {
 func (*AddResult) ProtoMessage() {}
 
 func (x *AddResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3494,7 @@ func (x *AddResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResult.ProtoReflect.Descriptor instead.
 func (*AddResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{24}
+	return file_trivet_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddResult) GetValue() int64 {
@@ -3293,7 +3514,7 @@ type TouchResult struct {
 
 func (x *TouchResult) Reset() {
 	*x = TouchResult{}
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3305,7 +3526,7 @@ func (x *TouchResult) String() string {
 func (*TouchResult) ProtoMessage() {}
 
 func (x *TouchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3318,7 +3539,7 @@ func (x *TouchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchResult.ProtoReflect.Descriptor instead.
 func (*TouchResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{25}
+	return file_trivet_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TouchResult) GetItem() *Item {
@@ -3346,7 +3567,7 @@ type PatchResult struct {
 
 func (x *PatchResult) Reset() {
 	*x = PatchResult{}
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3358,7 +3579,7 @@ func (x *PatchResult) String() string {
 func (*PatchResult) ProtoMessage() {}
 
 func (x *PatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3592,7 @@ func (x *PatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchResult.ProtoReflect.Descriptor instead.
 func (*PatchResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{26}
+	return file_trivet_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PatchResult) GetVersion() uint64 {
@@ -3394,14 +3615,17 @@ type JobResult struct {
 	// id is the new job's ID, for an EnqueueOp. It is empty for a JobOp.
 	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// merged is set if id is an existing job with the same unique key, and nothing was written.
-	Merged        bool `protobuf:"varint,2,opt,name=merged,proto3" json:"merged,omitempty"`
+	Merged bool `protobuf:"varint,2,opt,name=merged,proto3" json:"merged,omitempty"`
+	// deleted is set if the operation deleted a job by its unique key, and running if it left one that is in flight.
+	Deleted       bool `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Running       bool `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3637,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3650,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{27}
+	return file_trivet_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobResult) GetId() []byte {
@@ -3443,6 +3667,20 @@ func (x *JobResult) GetMerged() bool {
 	return false
 }
 
+func (x *JobResult) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *JobResult) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
 type ReceiveResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Jobs  []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
@@ -3454,7 +3692,7 @@ type ReceiveResult struct {
 
 func (x *ReceiveResult) Reset() {
 	*x = ReceiveResult{}
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3704,7 @@ func (x *ReceiveResult) String() string {
 func (*ReceiveResult) ProtoMessage() {}
 
 func (x *ReceiveResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3717,7 @@ func (x *ReceiveResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResult.ProtoReflect.Descriptor instead.
 func (*ReceiveResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{28}
+	return file_trivet_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReceiveResult) GetJobs() []*Job {
@@ -3515,7 +3753,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3765,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3778,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{29}
+	return file_trivet_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Job) GetId() []byte {
@@ -3603,7 +3841,7 @@ type IndexResult struct {
 
 func (x *IndexResult) Reset() {
 	*x = IndexResult{}
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3853,7 @@ func (x *IndexResult) String() string {
 func (*IndexResult) ProtoMessage() {}
 
 func (x *IndexResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3866,7 @@ func (x *IndexResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexResult.ProtoReflect.Descriptor instead.
 func (*IndexResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{30}
+	return file_trivet_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *IndexResult) GetChanged() bool {
@@ -3648,7 +3886,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +3898,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +3911,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{31}
+	return file_trivet_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TxnResult) GetSucceeded() bool {
@@ -3703,7 +3941,7 @@ type LeaseResult struct {
 
 func (x *LeaseResult) Reset() {
 	*x = LeaseResult{}
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3953,7 @@ func (x *LeaseResult) String() string {
 func (*LeaseResult) ProtoMessage() {}
 
 func (x *LeaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3966,7 @@ func (x *LeaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResult.ProtoReflect.Descriptor instead.
 func (*LeaseResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{32}
+	return file_trivet_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LeaseResult) GetLease() uint64 {
@@ -3767,7 +4005,7 @@ type LockResult struct {
 
 func (x *LockResult) Reset() {
 	*x = LockResult{}
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +4017,7 @@ func (x *LockResult) String() string {
 func (*LockResult) ProtoMessage() {}
 
 func (x *LockResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +4030,7 @@ func (x *LockResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResult.ProtoReflect.Descriptor instead.
 func (*LockResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{33}
+	return file_trivet_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LockResult) GetHolder() *LockHolder {
@@ -3827,7 +4065,7 @@ type SessionResult struct {
 
 func (x *SessionResult) Reset() {
 	*x = SessionResult{}
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +4077,7 @@ func (x *SessionResult) String() string {
 func (*SessionResult) ProtoMessage() {}
 
 func (x *SessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +4090,7 @@ func (x *SessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResult.ProtoReflect.Descriptor instead.
 func (*SessionResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{34}
+	return file_trivet_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SessionResult) GetSession() uint64 {
@@ -3886,7 +4124,7 @@ type PoolResult struct {
 
 func (x *PoolResult) Reset() {
 	*x = PoolResult{}
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4136,7 @@ func (x *PoolResult) String() string {
 func (*PoolResult) ProtoMessage() {}
 
 func (x *PoolResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4149,7 @@ func (x *PoolResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolResult.ProtoReflect.Descriptor instead.
 func (*PoolResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{35}
+	return file_trivet_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PoolResult) GetCreated() bool {
@@ -3960,7 +4198,7 @@ type TokenResult struct {
 
 func (x *TokenResult) Reset() {
 	*x = TokenResult{}
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4210,7 @@ func (x *TokenResult) String() string {
 func (*TokenResult) ProtoMessage() {}
 
 func (x *TokenResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4223,7 @@ func (x *TokenResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenResult.ProtoReflect.Descriptor instead.
 func (*TokenResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{36}
+	return file_trivet_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TokenResult) GetToken() *APIToken {
@@ -4007,7 +4245,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4019,7 +4257,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4032,7 +4270,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{37}
+	return file_trivet_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BatchRequest) GetOps() []*BatchOp {
@@ -4057,17 +4295,19 @@ func (x *BatchRequest) GetAck() uint64 {
 }
 
 type BatchOp struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Op            *Op                    `protobuf:"bytes,1,opt,name=op,proto3" json:"op,omitempty"`
-	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	Guards        []*Guard               `protobuf:"bytes,3,rep,name=guards,proto3" json:"guards,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Op     *Op                    `protobuf:"bytes,1,opt,name=op,proto3" json:"op,omitempty"`
+	Seq    uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Guards []*Guard               `protobuf:"bytes,3,rep,name=guards,proto3" json:"guards,omitempty"`
+	// query replaces the other fields.
+	Query         *Query `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BatchOp) Reset() {
 	*x = BatchOp{}
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4319,7 @@ func (x *BatchOp) String() string {
 func (*BatchOp) ProtoMessage() {}
 
 func (x *BatchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4332,7 @@ func (x *BatchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchOp.ProtoReflect.Descriptor instead.
 func (*BatchOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{38}
+	return file_trivet_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BatchOp) GetOp() *Op {
@@ -4116,6 +4356,67 @@ func (x *BatchOp) GetGuards() []*Guard {
 	return nil
 }
 
+func (x *BatchOp) GetQuery() *Query {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// Query reads a page of an index.
+type Query struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Index string                 `protobuf:"bytes,1,opt,name=index,proto3" json:"index,omitempty"`
+	// json is the body of POST /v1/indexes/{index}/query.
+	Json          []byte `protobuf:"bytes,2,opt,name=json,proto3" json:"json,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Query) Reset() {
+	*x = Query{}
+	mi := &file_trivet_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Query) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Query) ProtoMessage() {}
+
+func (x *Query) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Query.ProtoReflect.Descriptor instead.
+func (*Query) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Query) GetIndex() string {
+	if x != nil {
+		return x.Index
+	}
+	return ""
+}
+
+func (x *Query) GetJson() []byte {
+	if x != nil {
+		return x.Json
+	}
+	return nil
+}
+
 type BatchResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Revision uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -4127,7 +4428,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4139,7 +4440,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4152,7 +4453,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{39}
+	return file_trivet_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BatchResponse) GetRevision() uint64 {
@@ -4185,7 +4486,7 @@ type WatchFrame struct {
 
 func (x *WatchFrame) Reset() {
 	*x = WatchFrame{}
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4197,7 +4498,7 @@ func (x *WatchFrame) String() string {
 func (*WatchFrame) ProtoMessage() {}
 
 func (x *WatchFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4210,7 +4511,7 @@ func (x *WatchFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchFrame.ProtoReflect.Descriptor instead.
 func (*WatchFrame) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{40}
+	return file_trivet_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchFrame) GetType() WatchFrame_Type {
@@ -4257,14 +4558,16 @@ type WatchEvent struct {
 	// expired is true if the key was deleted because its lease ended.
 	Expired bool `protobuf:"varint,3,opt,name=expired,proto3" json:"expired,omitempty"`
 	// prev is the previous item, if it was requested and existed.
-	Prev          *Item `protobuf:"bytes,4,opt,name=prev,proto3" json:"prev,omitempty"`
+	Prev *Item `protobuf:"bytes,4,opt,name=prev,proto3" json:"prev,omitempty"`
+	// evicted is true if the key was deleted to make room.
+	Evicted       bool `protobuf:"varint,5,opt,name=evicted,proto3" json:"evicted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4579,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4592,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{41}
+	return file_trivet_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *WatchEvent) GetItem() *Item {
@@ -4320,6 +4623,13 @@ func (x *WatchEvent) GetPrev() *Item {
 	return nil
 }
 
+func (x *WatchEvent) GetEvicted() bool {
+	if x != nil {
+		return x.Evicted
+	}
+	return false
+}
+
 // RangePage is a page of a range.
 type RangePage struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -4330,14 +4640,16 @@ type RangePage struct {
 	// next is the cursor of the next page; empty with the last one.
 	Next string `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`
 	// prefixes are the common prefixes, if a delimiter was given.
-	Prefixes      [][]byte `protobuf:"bytes,5,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	Prefixes [][]byte `protobuf:"bytes,5,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	// check, if it was requested, is a Compare that holds while the page is unchanged, in base64url.
+	Check         string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangePage) Reset() {
 	*x = RangePage{}
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +4661,7 @@ func (x *RangePage) String() string {
 func (*RangePage) ProtoMessage() {}
 
 func (x *RangePage) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +4674,7 @@ func (x *RangePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangePage.ProtoReflect.Descriptor instead.
 func (*RangePage) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{42}
+	return file_trivet_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RangePage) GetRevision() uint64 {
@@ -4400,6 +4712,13 @@ func (x *RangePage) GetPrefixes() [][]byte {
 	return nil
 }
 
+func (x *RangePage) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
 // Entry is the data of one log entry: a batch of commands.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4416,7 +4735,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4428,7 +4747,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4441,7 +4760,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{43}
+	return file_trivet_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Entry) GetClockMs() uint64 {
@@ -4521,7 +4840,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4852,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4865,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{44}
+	return file_trivet_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Command) GetCommand() isCommand_Command {
@@ -5073,7 +5392,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5404,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5417,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{45}
+	return file_trivet_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Guard) GetLock() []byte {
@@ -5141,7 +5460,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5153,7 +5472,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5166,7 +5485,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{46}
+	return file_trivet_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LeaseGrant) GetTtlMs() uint64 {
@@ -5193,7 +5512,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5524,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5537,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{47}
+	return file_trivet_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LeaseKeepAlive) GetLease() uint64 {
@@ -5238,7 +5557,7 @@ type LeaseRevoke struct {
 
 func (x *LeaseRevoke) Reset() {
 	*x = LeaseRevoke{}
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5569,7 @@ func (x *LeaseRevoke) String() string {
 func (*LeaseRevoke) ProtoMessage() {}
 
 func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5582,7 @@ func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRevoke.ProtoReflect.Descriptor instead.
 func (*LeaseRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{48}
+	return file_trivet_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LeaseRevoke) GetLease() uint64 {
@@ -5289,7 +5608,7 @@ type LockAcquire struct {
 
 func (x *LockAcquire) Reset() {
 	*x = LockAcquire{}
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5620,7 @@ func (x *LockAcquire) String() string {
 func (*LockAcquire) ProtoMessage() {}
 
 func (x *LockAcquire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5633,7 @@ func (x *LockAcquire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquire.ProtoReflect.Descriptor instead.
 func (*LockAcquire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{49}
+	return file_trivet_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LockAcquire) GetName() []byte {
@@ -5362,7 +5681,7 @@ type LockKeepAlive struct {
 
 func (x *LockKeepAlive) Reset() {
 	*x = LockKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5374,7 +5693,7 @@ func (x *LockKeepAlive) String() string {
 func (*LockKeepAlive) ProtoMessage() {}
 
 func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5387,7 +5706,7 @@ func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockKeepAlive.ProtoReflect.Descriptor instead.
 func (*LockKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{50}
+	return file_trivet_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LockKeepAlive) GetName() []byte {
@@ -5415,7 +5734,7 @@ type LockRelease struct {
 
 func (x *LockRelease) Reset() {
 	*x = LockRelease{}
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5746,7 @@ func (x *LockRelease) String() string {
 func (*LockRelease) ProtoMessage() {}
 
 func (x *LockRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5759,7 @@ func (x *LockRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRelease.ProtoReflect.Descriptor instead.
 func (*LockRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{51}
+	return file_trivet_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockRelease) GetName() []byte {
@@ -5473,7 +5792,7 @@ type LockCancel struct {
 
 func (x *LockCancel) Reset() {
 	*x = LockCancel{}
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5804,7 @@ func (x *LockCancel) String() string {
 func (*LockCancel) ProtoMessage() {}
 
 func (x *LockCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5817,7 @@ func (x *LockCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockCancel.ProtoReflect.Descriptor instead.
 func (*LockCancel) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{52}
+	return file_trivet_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LockCancel) GetName() []byte {
@@ -5542,7 +5861,7 @@ type SessionOpen struct {
 
 func (x *SessionOpen) Reset() {
 	*x = SessionOpen{}
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5554,7 +5873,7 @@ func (x *SessionOpen) String() string {
 func (*SessionOpen) ProtoMessage() {}
 
 func (x *SessionOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5567,7 +5886,7 @@ func (x *SessionOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionOpen.ProtoReflect.Descriptor instead.
 func (*SessionOpen) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{53}
+	return file_trivet_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SessionOpen) GetTtlMs() uint64 {
@@ -5593,7 +5912,7 @@ type SessionKeepAlive struct {
 
 func (x *SessionKeepAlive) Reset() {
 	*x = SessionKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5605,7 +5924,7 @@ func (x *SessionKeepAlive) String() string {
 func (*SessionKeepAlive) ProtoMessage() {}
 
 func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5618,7 +5937,7 @@ func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionKeepAlive.ProtoReflect.Descriptor instead.
 func (*SessionKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{54}
+	return file_trivet_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SessionKeepAlive) GetSession() uint64 {
@@ -5637,7 +5956,7 @@ type SessionClose struct {
 
 func (x *SessionClose) Reset() {
 	*x = SessionClose{}
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5649,7 +5968,7 @@ func (x *SessionClose) String() string {
 func (*SessionClose) ProtoMessage() {}
 
 func (x *SessionClose) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5662,7 +5981,7 @@ func (x *SessionClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClose.ProtoReflect.Descriptor instead.
 func (*SessionClose) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{55}
+	return file_trivet_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SessionClose) GetSession() uint64 {
@@ -5693,7 +6012,7 @@ type PoolPut struct {
 
 func (x *PoolPut) Reset() {
 	*x = PoolPut{}
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5705,7 +6024,7 @@ func (x *PoolPut) String() string {
 func (*PoolPut) ProtoMessage() {}
 
 func (x *PoolPut) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5718,7 +6037,7 @@ func (x *PoolPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPut.ProtoReflect.Descriptor instead.
 func (*PoolPut) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{56}
+	return file_trivet_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PoolPut) GetName() []byte {
@@ -5774,7 +6093,7 @@ type PoolDelete struct {
 
 func (x *PoolDelete) Reset() {
 	*x = PoolDelete{}
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5786,7 +6105,7 @@ func (x *PoolDelete) String() string {
 func (*PoolDelete) ProtoMessage() {}
 
 func (x *PoolDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5799,7 +6118,7 @@ func (x *PoolDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDelete.ProtoReflect.Descriptor instead.
 func (*PoolDelete) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{57}
+	return file_trivet_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PoolDelete) GetName() []byte {
@@ -5836,7 +6155,7 @@ type PoolJoin struct {
 
 func (x *PoolJoin) Reset() {
 	*x = PoolJoin{}
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +6167,7 @@ func (x *PoolJoin) String() string {
 func (*PoolJoin) ProtoMessage() {}
 
 func (x *PoolJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +6180,7 @@ func (x *PoolJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolJoin.ProtoReflect.Descriptor instead.
 func (*PoolJoin) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{58}
+	return file_trivet_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PoolJoin) GetPool() []byte {
@@ -5937,7 +6256,7 @@ type PoolDrain struct {
 
 func (x *PoolDrain) Reset() {
 	*x = PoolDrain{}
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5949,7 +6268,7 @@ func (x *PoolDrain) String() string {
 func (*PoolDrain) ProtoMessage() {}
 
 func (x *PoolDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5962,7 +6281,7 @@ func (x *PoolDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDrain.ProtoReflect.Descriptor instead.
 func (*PoolDrain) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{59}
+	return file_trivet_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PoolDrain) GetPool() []byte {
@@ -6012,7 +6331,7 @@ type PoolLeave struct {
 
 func (x *PoolLeave) Reset() {
 	*x = PoolLeave{}
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6343,7 @@ func (x *PoolLeave) String() string {
 func (*PoolLeave) ProtoMessage() {}
 
 func (x *PoolLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6356,7 @@ func (x *PoolLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolLeave.ProtoReflect.Descriptor instead.
 func (*PoolLeave) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{60}
+	return file_trivet_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PoolLeave) GetPool() []byte {
@@ -6073,7 +6392,7 @@ type PoolRelease struct {
 
 func (x *PoolRelease) Reset() {
 	*x = PoolRelease{}
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6404,7 @@ func (x *PoolRelease) String() string {
 func (*PoolRelease) ProtoMessage() {}
 
 func (x *PoolRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6417,7 @@ func (x *PoolRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolRelease.ProtoReflect.Descriptor instead.
 func (*PoolRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{61}
+	return file_trivet_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PoolRelease) GetPool() []byte {
@@ -6154,7 +6473,7 @@ type APIToken struct {
 
 func (x *APIToken) Reset() {
 	*x = APIToken{}
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6166,7 +6485,7 @@ func (x *APIToken) String() string {
 func (*APIToken) ProtoMessage() {}
 
 func (x *APIToken) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6179,7 +6498,7 @@ func (x *APIToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use APIToken.ProtoReflect.Descriptor instead.
 func (*APIToken) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{62}
+	return file_trivet_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *APIToken) GetId() uint64 {
@@ -6274,7 +6593,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6286,7 +6605,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6299,7 +6618,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63}
+	return file_trivet_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AccessRule) GetKind() AccessRule_Kind {
@@ -6347,7 +6666,7 @@ type TokenCreate struct {
 
 func (x *TokenCreate) Reset() {
 	*x = TokenCreate{}
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6359,7 +6678,7 @@ func (x *TokenCreate) String() string {
 func (*TokenCreate) ProtoMessage() {}
 
 func (x *TokenCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6372,7 +6691,7 @@ func (x *TokenCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenCreate.ProtoReflect.Descriptor instead.
 func (*TokenCreate) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{64}
+	return file_trivet_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *TokenCreate) GetToken() *APIToken {
@@ -6412,7 +6731,7 @@ type TokenRevoke struct {
 
 func (x *TokenRevoke) Reset() {
 	*x = TokenRevoke{}
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6424,7 +6743,7 @@ func (x *TokenRevoke) String() string {
 func (*TokenRevoke) ProtoMessage() {}
 
 func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6437,7 +6756,7 @@ func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRevoke.ProtoReflect.Descriptor instead.
 func (*TokenRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{65}
+	return file_trivet_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TokenRevoke) GetId() uint64 {
@@ -6458,7 +6777,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6470,7 +6789,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6483,7 +6802,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66}
+	return file_trivet_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TokenUse) GetId() uint64 {
@@ -6510,7 +6829,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6841,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6854,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{67}
+	return file_trivet_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Compact) GetRevision() uint64 {
@@ -6556,7 +6875,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +6887,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +6900,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{68}
+	return file_trivet_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Advance) GetAtLeast() uint64 {
@@ -6606,7 +6925,7 @@ type IndexSpec struct {
 
 func (x *IndexSpec) Reset() {
 	*x = IndexSpec{}
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +6937,7 @@ func (x *IndexSpec) String() string {
 func (*IndexSpec) ProtoMessage() {}
 
 func (x *IndexSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +6950,7 @@ func (x *IndexSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexSpec.ProtoReflect.Descriptor instead.
 func (*IndexSpec) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{69}
+	return file_trivet_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *IndexSpec) GetName() string {
@@ -6686,7 +7005,7 @@ type IndexField struct {
 
 func (x *IndexField) Reset() {
 	*x = IndexField{}
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6698,7 +7017,7 @@ func (x *IndexField) String() string {
 func (*IndexField) ProtoMessage() {}
 
 func (x *IndexField) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6711,7 +7030,7 @@ func (x *IndexField) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexField.ProtoReflect.Descriptor instead.
 func (*IndexField) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *IndexField) GetField() string {
@@ -6758,7 +7077,7 @@ type IndexDrop struct {
 
 func (x *IndexDrop) Reset() {
 	*x = IndexDrop{}
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +7089,7 @@ func (x *IndexDrop) String() string {
 func (*IndexDrop) ProtoMessage() {}
 
 func (x *IndexDrop) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +7102,7 @@ func (x *IndexDrop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDrop.ProtoReflect.Descriptor instead.
 func (*IndexDrop) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{71}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *IndexDrop) GetName() string {
@@ -6807,7 +7126,7 @@ type QuotaSet struct {
 
 func (x *QuotaSet) Reset() {
 	*x = QuotaSet{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6819,7 +7138,7 @@ func (x *QuotaSet) String() string {
 func (*QuotaSet) ProtoMessage() {}
 
 func (x *QuotaSet) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6832,7 +7151,7 @@ func (x *QuotaSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSet.ProtoReflect.Descriptor instead.
 func (*QuotaSet) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *QuotaSet) GetPrefix() []byte {
@@ -6870,7 +7189,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6882,7 +7201,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6895,7 +7214,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Expire) GetBuildKeys() uint32 {
@@ -6925,7 +7244,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7256,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7269,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -6992,7 +7311,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7004,7 +7323,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7017,7 +7336,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -7057,7 +7376,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7069,7 +7388,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7082,7 +7401,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -7113,7 +7432,7 @@ type Marker struct {
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7444,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7457,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -7195,7 +7514,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7207,7 +7526,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7220,7 +7539,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -7274,7 +7593,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7286,7 +7605,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7299,7 +7618,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Capacity) GetQuotaBytes() uint64 {
@@ -7374,7 +7693,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7386,7 +7705,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7399,7 +7718,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Resources) GetMemoryBytes() uint64 {
@@ -7491,7 +7810,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +7822,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +7835,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -7766,7 +8085,7 @@ type SnapshotStale struct {
 
 func (x *SnapshotStale) Reset() {
 	*x = SnapshotStale{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7778,7 +8097,7 @@ func (x *SnapshotStale) String() string {
 func (*SnapshotStale) ProtoMessage() {}
 
 func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7791,7 +8110,7 @@ func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotStale.ProtoReflect.Descriptor instead.
 func (*SnapshotStale) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotStale) GetKey() []byte {
@@ -7824,7 +8143,7 @@ type SnapshotQuota struct {
 
 func (x *SnapshotQuota) Reset() {
 	*x = SnapshotQuota{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7836,7 +8155,7 @@ func (x *SnapshotQuota) String() string {
 func (*SnapshotQuota) ProtoMessage() {}
 
 func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7849,7 +8168,7 @@ func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotQuota.ProtoReflect.Descriptor instead.
 func (*SnapshotQuota) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotQuota) GetPrefix() []byte {
@@ -7921,7 +8240,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7933,7 +8252,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7946,7 +8265,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -8076,14 +8395,17 @@ type SnapshotVersion struct {
 	// sub is the place among the changes that one revision made.
 	Sub uint32 `protobuf:"varint,8,opt,name=sub,proto3" json:"sub,omitempty"`
 	// expired marks a tombstone of a key whose lease expired.
-	Expired       bool `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired bool `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"`
+	// evictable is as in Item, and evicted marks the tombstone of an evicted key (format 9).
+	Evictable     bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
+	Evicted       bool `protobuf:"varint,11,opt,name=evicted,proto3" json:"evicted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8095,7 +8417,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8108,7 +8430,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -8174,6 +8496,20 @@ func (x *SnapshotVersion) GetExpired() bool {
 	return false
 }
 
+func (x *SnapshotVersion) GetEvictable() bool {
+	if x != nil {
+		return x.Evictable
+	}
+	return false
+}
+
+func (x *SnapshotVersion) GetEvicted() bool {
+	if x != nil {
+		return x.Evicted
+	}
+	return false
+}
+
 // SnapshotClock says when retained revisions were made: revisions from
 // revision on have clock_ms, up to the next SnapshotClock.
 type SnapshotClock struct {
@@ -8186,7 +8522,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8198,7 +8534,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8211,7 +8547,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -8255,7 +8591,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8267,7 +8603,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8280,7 +8616,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -8373,7 +8709,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8385,7 +8721,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8398,7 +8734,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -8469,7 +8805,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8481,7 +8817,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8494,7 +8830,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -8530,7 +8866,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8542,7 +8878,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8555,7 +8891,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -8595,7 +8931,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8607,7 +8943,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8620,7 +8956,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -8687,7 +9023,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +9035,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +9048,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -8791,7 +9127,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8803,7 +9139,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8816,7 +9152,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -8868,7 +9204,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8880,7 +9216,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8893,7 +9229,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -8962,7 +9298,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9310,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9323,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -9056,7 +9392,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9068,7 +9404,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9081,7 +9417,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -9127,7 +9463,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9139,7 +9475,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9152,7 +9488,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -9272,7 +9608,7 @@ type Introduction struct {
 
 func (x *Introduction) Reset() {
 	*x = Introduction{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9284,7 +9620,7 @@ func (x *Introduction) String() string {
 func (*Introduction) ProtoMessage() {}
 
 func (x *Introduction) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9297,7 +9633,7 @@ func (x *Introduction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Introduction.ProtoReflect.Descriptor instead.
 func (*Introduction) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Introduction) GetId() string {
@@ -9387,7 +9723,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9399,7 +9735,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9412,7 +9748,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -9557,7 +9893,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9569,7 +9905,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9582,7 +9918,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -9640,7 +9976,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9652,7 +9988,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9665,7 +10001,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -9747,7 +10083,7 @@ type Accusation struct {
 
 func (x *Accusation) Reset() {
 	*x = Accusation{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9759,7 +10095,7 @@ func (x *Accusation) String() string {
 func (*Accusation) ProtoMessage() {}
 
 func (x *Accusation) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9772,7 +10108,7 @@ func (x *Accusation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
 func (*Accusation) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Accusation) GetMember() string {
@@ -9818,7 +10154,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9830,7 +10166,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9843,7 +10179,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -9897,7 +10233,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9909,7 +10245,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9922,7 +10258,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -9983,7 +10319,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9995,7 +10331,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10008,7 +10344,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -10070,7 +10406,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10082,7 +10418,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10095,7 +10431,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -10288,7 +10624,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10300,7 +10636,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10313,7 +10649,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -10496,7 +10832,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10508,7 +10844,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10521,7 +10857,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -10547,7 +10883,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10559,7 +10895,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10572,7 +10908,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -10615,7 +10951,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10627,7 +10963,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10640,7 +10976,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -10664,7 +11000,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10676,7 +11012,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10689,7 +11025,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -10730,7 +11066,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10742,7 +11078,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10755,7 +11091,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -10775,7 +11111,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10787,7 +11123,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10800,7 +11136,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -10824,7 +11160,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10836,7 +11172,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10849,7 +11185,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -10882,7 +11218,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10894,7 +11230,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10907,7 +11243,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -10935,7 +11271,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10947,7 +11283,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10960,7 +11296,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -11011,7 +11347,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11023,7 +11359,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11036,7 +11372,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -11078,7 +11414,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11090,7 +11426,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11103,7 +11439,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -11168,7 +11504,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11180,7 +11516,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11193,7 +11529,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -11315,7 +11651,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11327,7 +11663,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11340,7 +11676,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -11494,7 +11830,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11506,7 +11842,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11519,7 +11855,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -11542,7 +11878,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11554,7 +11890,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11567,7 +11903,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -11628,7 +11964,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11640,7 +11976,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11653,7 +11989,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -11766,7 +12102,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11778,7 +12114,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11791,7 +12127,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -11812,7 +12148,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11824,7 +12160,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11837,7 +12173,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -11869,7 +12205,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11881,7 +12217,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11894,7 +12230,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -11929,7 +12265,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11941,7 +12277,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11954,7 +12290,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11994,7 +12330,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12006,7 +12342,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12019,7 +12355,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128}
+	return file_trivet_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -12101,7 +12437,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12113,7 +12449,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12126,7 +12462,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{129}
+	return file_trivet_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -12192,7 +12528,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12204,7 +12540,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12217,7 +12553,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{130}
+	return file_trivet_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12252,14 +12588,15 @@ var File_trivet_proto protoreflect.FileDescriptor
 
 const file_trivet_proto_rawDesc = "" +
 	"\n" +
-	"\ftrivet.proto\x12\ttrivet.v1\"\xaa\x01\n" +
+	"\ftrivet.proto\x12\ttrivet.v1\"\xc8\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
 	"\x0fcreate_revision\x18\x03 \x01(\x04R\x0ecreateRevision\x12!\n" +
 	"\fmod_revision\x18\x04 \x01(\x04R\vmodRevision\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x14\n" +
-	"\x05lease\x18\x06 \x01(\x04R\x05lease\"2\n" +
+	"\x05lease\x18\x06 \x01(\x04R\x05lease\x12\x1c\n" +
+	"\tevictable\x18\a \x01(\bR\tevictable\"2\n" +
 	"\bKeyRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\"\xdf\x03\n" +
@@ -12276,7 +12613,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03job\x18\n" +
 	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
 	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
-	"\x02op\"\x8f\x02\n" +
+	"\x02op\"\xad\x02\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -12288,7 +12625,9 @@ const file_trivet_proto_rawDesc = "" +
 	"keep_value\x18\a \x01(\bR\tkeepValue\x12\x1d\n" +
 	"\n" +
 	"keep_lease\x18\b \x01(\bR\tkeepLease\x12\"\n" +
-	"\rexpires_at_ms\x18\t \x01(\x04R\vexpiresAtMs\"\x98\x01\n" +
+	"\rexpires_at_ms\x18\t \x01(\x04R\vexpiresAtMs\x12\x1c\n" +
+	"\tevictable\x18\n" +
+	" \x01(\bR\tevictable\"\x98\x01\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x12\x12\n" +
@@ -12342,14 +12681,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
 	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01B\x06\n" +
 	"\x04_minB\x06\n" +
-	"\x04_max\"\x9c\x01\n" +
+	"\x04_max\"\xb6\x01\n" +
 	"\tEnqueueOp\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\x12\x14\n" +
 	"\x05group\x18\x04 \x01(\fR\x05group\x12\x16\n" +
-	"\x06unique\x18\x05 \x01(\fR\x06unique\x12\x1a\n" +
-	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\xdb\x02\n" +
+	"\x06unique\x18\x05 \x01(\fR\x06unique\x12\x18\n" +
+	"\areplace\x18\x06 \x01(\bR\areplace\x12\x1a\n" +
+	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\xf3\x02\n" +
 	"\x05JobOp\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.trivet.v1.JobOp.ActionR\x06action\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x0e\n" +
@@ -12359,7 +12699,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05error\x18\x06 \x01(\fR\x05error\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x16\n" +
 	"\x06refund\x18\b \x01(\bR\x06refund\x12!\n" +
-	"\fretention_ms\x18\t \x01(\x04R\vretentionMs\"a\n" +
+	"\fretention_ms\x18\t \x01(\x04R\vretentionMs\x12\x16\n" +
+	"\x06unique\x18\n" +
+	" \x01(\fR\x06unique\"a\n" +
 	"\x06Action\x12\a\n" +
 	"\x03ACK\x10\x00\x12\b\n" +
 	"\x04NACK\x10\x01\x12\n" +
@@ -12393,7 +12735,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06EXISTS\x10\x02\x12\n" +
 	"\n" +
-	"\x06ABSENT\x10\x03\"\x83\x04\n" +
+	"\x06ABSENT\x10\x03\"\xb9\x04\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x121\n" +
@@ -12403,7 +12745,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05value\x18\x06 \x01(\fR\x05value\x12\x1d\n" +
 	"\n" +
 	"or_missing\x18\a \x01(\bR\torMissing\x12\x14\n" +
-	"\x05field\x18\b \x01(\tR\x05field\"g\n" +
+	"\x05field\x18\b \x01(\tR\x05field\x124\n" +
+	"\tunchanged\x18\t \x01(\v2\x16.trivet.v1.ObservationR\tunchanged\"g\n" +
 	"\x06Target\x12\t\n" +
 	"\x05VALUE\x10\x00\x12\v\n" +
 	"\aVERSION\x10\x01\x12\x13\n" +
@@ -12420,7 +12763,23 @@ const file_trivet_proto_rawDesc = "" +
 	"\aGREATER\x10\x04\x12\x14\n" +
 	"\x10GREATER_OR_EQUAL\x10\x05\x12\v\n" +
 	"\aIS_NULL\x10\x06\x12\x0f\n" +
-	"\vIS_NOT_NULL\x10\a\"\xb7\x03\n" +
+	"\vIS_NOT_NULL\x10\a\"l\n" +
+	"\vObservation\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12/\n" +
+	"\aentries\x18\x03 \x01(\v2\x15.trivet.v1.EntryRangeR\aentries\"\xd6\x01\n" +
+	"\n" +
+	"EntryRange\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\tR\x05index\x12\x1e\n" +
+	"\n" +
+	"definition\x18\x02 \x01(\x06R\n" +
+	"definition\x12\x1a\n" +
+	"\bprefixes\x18\x03 \x03(\fR\bprefixes\x12!\n" +
+	"\fstart_values\x18\x04 \x01(\fR\vstartValues\x12\x1b\n" +
+	"\tstart_key\x18\x05 \x01(\fR\bstartKey\x12\x1d\n" +
+	"\n" +
+	"end_values\x18\x06 \x01(\fR\tendValues\x12\x17\n" +
+	"\aend_key\x18\a \x01(\fR\x06endKey\"\xb7\x03\n" +
 	"\aProblem\x12#\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0f.trivet.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -12442,7 +12801,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x15\n" +
-	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"\xe3\x06\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"\x8f\a\n" +
 	"\x06Result\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
 	"\aproblem\x18\x02 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12(\n" +
@@ -12462,7 +12821,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05patch\x18\x10 \x01(\v2\x16.trivet.v1.PatchResultH\x00R\x05patch\x12(\n" +
 	"\x03job\x18\x11 \x01(\v2\x14.trivet.v1.JobResultH\x00R\x03job\x124\n" +
 	"\areceive\x18\x12 \x01(\v2\x18.trivet.v1.ReceiveResultH\x00R\areceive\x12.\n" +
-	"\x05index\x18\x13 \x01(\v2\x16.trivet.v1.IndexResultH\x00R\x05index\x12\x1a\n" +
+	"\x05index\x18\x13 \x01(\v2\x16.trivet.v1.IndexResultH\x00R\x05index\x12*\n" +
+	"\x04page\x18\x14 \x01(\v2\x14.trivet.v1.RangePageH\x00R\x04page\x12\x1a\n" +
 	"\breplayed\x18\f \x01(\bR\breplayedB\b\n" +
 	"\x06result\"d\n" +
 	"\tPutResult\x12\x18\n" +
@@ -12485,10 +12845,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\";\n" +
 	"\vPatchResult\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04sums\x18\x02 \x03(\x12R\x04sums\"3\n" +
+	"\x04sums\x18\x02 \x03(\x12R\x04sums\"g\n" +
 	"\tJobResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
-	"\x06merged\x18\x02 \x01(\bR\x06merged\"G\n" +
+	"\x06merged\x18\x02 \x01(\bR\x06merged\x12\x18\n" +
+	"\adeleted\x18\x03 \x01(\bR\adeleted\x12\x18\n" +
+	"\arunning\x18\x04 \x01(\bR\arunning\"G\n" +
 	"\rReceiveResult\x12\"\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x0e.trivet.v1.JobR\x04jobs\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\rR\x04dead\"\xa5\x01\n" +
@@ -12530,11 +12892,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\fBatchRequest\x12$\n" +
 	"\x03ops\x18\x01 \x03(\v2\x12.trivet.v1.BatchOpR\x03ops\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x10\n" +
-	"\x03ack\x18\x03 \x01(\x04R\x03ack\"d\n" +
+	"\x03ack\x18\x03 \x01(\x04R\x03ack\"\x8c\x01\n" +
 	"\aBatchOp\x12\x1d\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpR\x02op\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12(\n" +
-	"\x06guards\x18\x03 \x03(\v2\x10.trivet.v1.GuardR\x06guards\"X\n" +
+	"\x06guards\x18\x03 \x03(\v2\x10.trivet.v1.GuardR\x06guards\x12&\n" +
+	"\x05query\x18\x04 \x01(\v2\x10.trivet.v1.QueryR\x05query\"1\n" +
+	"\x05Query\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\tR\x05index\x12\x12\n" +
+	"\x04json\x18\x02 \x01(\fR\x04json\"X\n" +
 	"\rBatchResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\aresults\x18\x02 \x03(\v2\x11.trivet.v1.ResultR\aresults\"\xb1\x02\n" +
@@ -12553,19 +12919,21 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06SYNCED\x10\x03\x12\f\n" +
 	"\bPROGRESS\x10\x04\x12\t\n" +
-	"\x05ERROR\x10\x05\"\x8a\x01\n" +
+	"\x05ERROR\x10\x05\"\xa4\x01\n" +
 	"\n" +
 	"WatchEvent\x12#\n" +
 	"\x04item\x18\x01 \x01(\v2\x0f.trivet.v1.ItemR\x04item\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x18\n" +
 	"\aexpired\x18\x03 \x01(\bR\aexpired\x12#\n" +
-	"\x04prev\x18\x04 \x01(\v2\x0f.trivet.v1.ItemR\x04prev\"\x94\x01\n" +
+	"\x04prev\x18\x04 \x01(\v2\x0f.trivet.v1.ItemR\x04prev\x12\x18\n" +
+	"\aevicted\x18\x05 \x01(\bR\aevicted\"\xaa\x01\n" +
 	"\tRangePage\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12%\n" +
 	"\x05items\x18\x02 \x03(\v2\x0f.trivet.v1.ItemR\x05items\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x1a\n" +
-	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"k\n" +
+	"\bprefixes\x18\x05 \x03(\fR\bprefixes\x12\x14\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\"k\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
 	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\x12\x17\n" +
@@ -12869,7 +13237,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x0fcompact_deletes\x18\x14 \x03(\fR\x0ecompactDeletes\x126\n" +
 	"\x17compact_deletes_unknown\x18\x15 \x01(\bR\x15compactDeletesUnknown\x12'\n" +
 	"\x0fready_revisions\x18( \x03(\x04R\x0ereadyRevisions\x12\"\n" +
-	"\rready_unix_ms\x18) \x03(\x04R\vreadyUnixMs\"\xfb\x01\n" +
+	"\rready_unix_ms\x18) \x03(\x04R\vreadyUnixMs\"\xb3\x02\n" +
 	"\x0fSnapshotVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
@@ -12879,7 +13247,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05lease\x18\x06 \x01(\x04R\x05lease\x12\x18\n" +
 	"\adeleted\x18\a \x01(\bR\adeleted\x12\x10\n" +
 	"\x03sub\x18\b \x01(\rR\x03sub\x12\x18\n" +
-	"\aexpired\x18\t \x01(\bR\aexpired\"F\n" +
+	"\aexpired\x18\t \x01(\bR\aexpired\x12\x1c\n" +
+	"\tevictable\x18\n" +
+	" \x01(\bR\tevictable\x12\x18\n" +
+	"\aevicted\x18\v \x01(\bR\aevicted\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xeb\x01\n" +
@@ -13321,7 +13692,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 133)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -13353,122 +13724,125 @@ var file_trivet_proto_goTypes = []any{
 	(*TxnOp)(nil),                 // 27: trivet.v1.TxnOp
 	(*Precondition)(nil),          // 28: trivet.v1.Precondition
 	(*Compare)(nil),               // 29: trivet.v1.Compare
-	(*Problem)(nil),               // 30: trivet.v1.Problem
-	(*LockHolder)(nil),            // 31: trivet.v1.LockHolder
-	(*Result)(nil),                // 32: trivet.v1.Result
-	(*PutResult)(nil),             // 33: trivet.v1.PutResult
-	(*DeleteResult)(nil),          // 34: trivet.v1.DeleteResult
-	(*GetResult)(nil),             // 35: trivet.v1.GetResult
-	(*RangeResult)(nil),           // 36: trivet.v1.RangeResult
-	(*AddResult)(nil),             // 37: trivet.v1.AddResult
-	(*TouchResult)(nil),           // 38: trivet.v1.TouchResult
-	(*PatchResult)(nil),           // 39: trivet.v1.PatchResult
-	(*JobResult)(nil),             // 40: trivet.v1.JobResult
-	(*ReceiveResult)(nil),         // 41: trivet.v1.ReceiveResult
-	(*Job)(nil),                   // 42: trivet.v1.Job
-	(*IndexResult)(nil),           // 43: trivet.v1.IndexResult
-	(*TxnResult)(nil),             // 44: trivet.v1.TxnResult
-	(*LeaseResult)(nil),           // 45: trivet.v1.LeaseResult
-	(*LockResult)(nil),            // 46: trivet.v1.LockResult
-	(*SessionResult)(nil),         // 47: trivet.v1.SessionResult
-	(*PoolResult)(nil),            // 48: trivet.v1.PoolResult
-	(*TokenResult)(nil),           // 49: trivet.v1.TokenResult
-	(*BatchRequest)(nil),          // 50: trivet.v1.BatchRequest
-	(*BatchOp)(nil),               // 51: trivet.v1.BatchOp
-	(*BatchResponse)(nil),         // 52: trivet.v1.BatchResponse
-	(*WatchFrame)(nil),            // 53: trivet.v1.WatchFrame
-	(*WatchEvent)(nil),            // 54: trivet.v1.WatchEvent
-	(*RangePage)(nil),             // 55: trivet.v1.RangePage
-	(*Entry)(nil),                 // 56: trivet.v1.Entry
-	(*Command)(nil),               // 57: trivet.v1.Command
-	(*Guard)(nil),                 // 58: trivet.v1.Guard
-	(*LeaseGrant)(nil),            // 59: trivet.v1.LeaseGrant
-	(*LeaseKeepAlive)(nil),        // 60: trivet.v1.LeaseKeepAlive
-	(*LeaseRevoke)(nil),           // 61: trivet.v1.LeaseRevoke
-	(*LockAcquire)(nil),           // 62: trivet.v1.LockAcquire
-	(*LockKeepAlive)(nil),         // 63: trivet.v1.LockKeepAlive
-	(*LockRelease)(nil),           // 64: trivet.v1.LockRelease
-	(*LockCancel)(nil),            // 65: trivet.v1.LockCancel
-	(*SessionOpen)(nil),           // 66: trivet.v1.SessionOpen
-	(*SessionKeepAlive)(nil),      // 67: trivet.v1.SessionKeepAlive
-	(*SessionClose)(nil),          // 68: trivet.v1.SessionClose
-	(*PoolPut)(nil),               // 69: trivet.v1.PoolPut
-	(*PoolDelete)(nil),            // 70: trivet.v1.PoolDelete
-	(*PoolJoin)(nil),              // 71: trivet.v1.PoolJoin
-	(*PoolDrain)(nil),             // 72: trivet.v1.PoolDrain
-	(*PoolLeave)(nil),             // 73: trivet.v1.PoolLeave
-	(*PoolRelease)(nil),           // 74: trivet.v1.PoolRelease
-	(*APIToken)(nil),              // 75: trivet.v1.APIToken
-	(*AccessRule)(nil),            // 76: trivet.v1.AccessRule
-	(*TokenCreate)(nil),           // 77: trivet.v1.TokenCreate
-	(*TokenRevoke)(nil),           // 78: trivet.v1.TokenRevoke
-	(*TokenUse)(nil),              // 79: trivet.v1.TokenUse
-	(*Compact)(nil),               // 80: trivet.v1.Compact
-	(*Advance)(nil),               // 81: trivet.v1.Advance
-	(*IndexSpec)(nil),             // 82: trivet.v1.IndexSpec
-	(*IndexField)(nil),            // 83: trivet.v1.IndexField
-	(*IndexDrop)(nil),             // 84: trivet.v1.IndexDrop
-	(*QuotaSet)(nil),              // 85: trivet.v1.QuotaSet
-	(*Expire)(nil),                // 86: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 87: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 88: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 89: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 90: trivet.v1.Marker
-	(*Settings)(nil),              // 91: trivet.v1.Settings
-	(*Capacity)(nil),              // 92: trivet.v1.Capacity
-	(*Resources)(nil),             // 93: trivet.v1.Resources
-	(*SnapshotRecord)(nil),        // 94: trivet.v1.SnapshotRecord
-	(*SnapshotStale)(nil),         // 95: trivet.v1.SnapshotStale
-	(*SnapshotQuota)(nil),         // 96: trivet.v1.SnapshotQuota
-	(*SnapshotHeader)(nil),        // 97: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 98: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 99: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 100: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 101: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 102: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 103: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 104: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 105: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 106: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 107: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 108: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 109: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 110: trivet.v1.Hello
-	(*Introduction)(nil),          // 111: trivet.v1.Introduction
-	(*HelloReply)(nil),            // 112: trivet.v1.HelloReply
-	(*Progress)(nil),              // 113: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 114: trivet.v1.ProgressRecord
-	(*Accusation)(nil),            // 115: trivet.v1.Accusation
-	(*AppendRequest)(nil),         // 116: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 117: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 118: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 119: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 120: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 121: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 122: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 123: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 124: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 125: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 126: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 127: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 128: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 129: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 130: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 131: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 132: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 133: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 134: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 135: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 136: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 137: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 138: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 139: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 140: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 141: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 142: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 143: trivet.v1.ConfiguredMember
-	nil,                           // 144: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 145: trivet.v1.ProgressRecord.PeersEntry
+	(*Observation)(nil),           // 30: trivet.v1.Observation
+	(*EntryRange)(nil),            // 31: trivet.v1.EntryRange
+	(*Problem)(nil),               // 32: trivet.v1.Problem
+	(*LockHolder)(nil),            // 33: trivet.v1.LockHolder
+	(*Result)(nil),                // 34: trivet.v1.Result
+	(*PutResult)(nil),             // 35: trivet.v1.PutResult
+	(*DeleteResult)(nil),          // 36: trivet.v1.DeleteResult
+	(*GetResult)(nil),             // 37: trivet.v1.GetResult
+	(*RangeResult)(nil),           // 38: trivet.v1.RangeResult
+	(*AddResult)(nil),             // 39: trivet.v1.AddResult
+	(*TouchResult)(nil),           // 40: trivet.v1.TouchResult
+	(*PatchResult)(nil),           // 41: trivet.v1.PatchResult
+	(*JobResult)(nil),             // 42: trivet.v1.JobResult
+	(*ReceiveResult)(nil),         // 43: trivet.v1.ReceiveResult
+	(*Job)(nil),                   // 44: trivet.v1.Job
+	(*IndexResult)(nil),           // 45: trivet.v1.IndexResult
+	(*TxnResult)(nil),             // 46: trivet.v1.TxnResult
+	(*LeaseResult)(nil),           // 47: trivet.v1.LeaseResult
+	(*LockResult)(nil),            // 48: trivet.v1.LockResult
+	(*SessionResult)(nil),         // 49: trivet.v1.SessionResult
+	(*PoolResult)(nil),            // 50: trivet.v1.PoolResult
+	(*TokenResult)(nil),           // 51: trivet.v1.TokenResult
+	(*BatchRequest)(nil),          // 52: trivet.v1.BatchRequest
+	(*BatchOp)(nil),               // 53: trivet.v1.BatchOp
+	(*Query)(nil),                 // 54: trivet.v1.Query
+	(*BatchResponse)(nil),         // 55: trivet.v1.BatchResponse
+	(*WatchFrame)(nil),            // 56: trivet.v1.WatchFrame
+	(*WatchEvent)(nil),            // 57: trivet.v1.WatchEvent
+	(*RangePage)(nil),             // 58: trivet.v1.RangePage
+	(*Entry)(nil),                 // 59: trivet.v1.Entry
+	(*Command)(nil),               // 60: trivet.v1.Command
+	(*Guard)(nil),                 // 61: trivet.v1.Guard
+	(*LeaseGrant)(nil),            // 62: trivet.v1.LeaseGrant
+	(*LeaseKeepAlive)(nil),        // 63: trivet.v1.LeaseKeepAlive
+	(*LeaseRevoke)(nil),           // 64: trivet.v1.LeaseRevoke
+	(*LockAcquire)(nil),           // 65: trivet.v1.LockAcquire
+	(*LockKeepAlive)(nil),         // 66: trivet.v1.LockKeepAlive
+	(*LockRelease)(nil),           // 67: trivet.v1.LockRelease
+	(*LockCancel)(nil),            // 68: trivet.v1.LockCancel
+	(*SessionOpen)(nil),           // 69: trivet.v1.SessionOpen
+	(*SessionKeepAlive)(nil),      // 70: trivet.v1.SessionKeepAlive
+	(*SessionClose)(nil),          // 71: trivet.v1.SessionClose
+	(*PoolPut)(nil),               // 72: trivet.v1.PoolPut
+	(*PoolDelete)(nil),            // 73: trivet.v1.PoolDelete
+	(*PoolJoin)(nil),              // 74: trivet.v1.PoolJoin
+	(*PoolDrain)(nil),             // 75: trivet.v1.PoolDrain
+	(*PoolLeave)(nil),             // 76: trivet.v1.PoolLeave
+	(*PoolRelease)(nil),           // 77: trivet.v1.PoolRelease
+	(*APIToken)(nil),              // 78: trivet.v1.APIToken
+	(*AccessRule)(nil),            // 79: trivet.v1.AccessRule
+	(*TokenCreate)(nil),           // 80: trivet.v1.TokenCreate
+	(*TokenRevoke)(nil),           // 81: trivet.v1.TokenRevoke
+	(*TokenUse)(nil),              // 82: trivet.v1.TokenUse
+	(*Compact)(nil),               // 83: trivet.v1.Compact
+	(*Advance)(nil),               // 84: trivet.v1.Advance
+	(*IndexSpec)(nil),             // 85: trivet.v1.IndexSpec
+	(*IndexField)(nil),            // 86: trivet.v1.IndexField
+	(*IndexDrop)(nil),             // 87: trivet.v1.IndexDrop
+	(*QuotaSet)(nil),              // 88: trivet.v1.QuotaSet
+	(*Expire)(nil),                // 89: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 90: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 91: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 92: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 93: trivet.v1.Marker
+	(*Settings)(nil),              // 94: trivet.v1.Settings
+	(*Capacity)(nil),              // 95: trivet.v1.Capacity
+	(*Resources)(nil),             // 96: trivet.v1.Resources
+	(*SnapshotRecord)(nil),        // 97: trivet.v1.SnapshotRecord
+	(*SnapshotStale)(nil),         // 98: trivet.v1.SnapshotStale
+	(*SnapshotQuota)(nil),         // 99: trivet.v1.SnapshotQuota
+	(*SnapshotHeader)(nil),        // 100: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 101: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 102: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 103: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 104: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 105: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 106: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 107: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 108: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 109: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 110: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 111: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 112: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 113: trivet.v1.Hello
+	(*Introduction)(nil),          // 114: trivet.v1.Introduction
+	(*HelloReply)(nil),            // 115: trivet.v1.HelloReply
+	(*Progress)(nil),              // 116: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 117: trivet.v1.ProgressRecord
+	(*Accusation)(nil),            // 118: trivet.v1.Accusation
+	(*AppendRequest)(nil),         // 119: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 120: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 121: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 122: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 123: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 124: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 125: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 126: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 127: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 128: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 129: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 130: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 131: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 132: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 133: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 134: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 135: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 136: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 137: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 138: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 139: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 140: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 141: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 142: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 143: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 144: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 145: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 146: trivet.v1.ConfiguredMember
+	nil,                           // 147: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 148: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -13497,166 +13871,170 @@ var file_trivet_proto_depIdxs = []int32{
 	14,  // 23: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
 	4,   // 24: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
 	5,   // 25: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
-	0,   // 26: trivet.v1.Problem.code:type_name -> trivet.v1.Code
-	31,  // 27: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
-	0,   // 28: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
-	30,  // 29: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
-	33,  // 30: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
-	34,  // 31: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
-	35,  // 32: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
-	36,  // 33: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
-	37,  // 34: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
-	44,  // 35: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
-	45,  // 36: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
-	46,  // 37: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
-	47,  // 38: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
-	48,  // 39: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
-	49,  // 40: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
-	38,  // 41: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
-	39,  // 42: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
-	40,  // 43: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
-	41,  // 44: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
-	43,  // 45: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
-	13,  // 46: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
-	13,  // 47: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
-	13,  // 48: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
-	13,  // 49: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
-	13,  // 50: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
-	42,  // 51: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
-	32,  // 52: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
-	31,  // 53: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
-	75,  // 54: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
-	51,  // 55: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
-	15,  // 56: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
-	58,  // 57: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
-	32,  // 58: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
-	6,   // 59: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
-	54,  // 60: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
-	13,  // 61: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
-	30,  // 62: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
-	13,  // 63: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
-	13,  // 64: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
-	13,  // 65: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
-	57,  // 66: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
-	15,  // 67: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	90,  // 68: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
-	59,  // 69: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
-	60,  // 70: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
-	61,  // 71: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
-	62,  // 72: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
-	63,  // 73: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
-	64,  // 74: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
-	65,  // 75: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
-	66,  // 76: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
-	67,  // 77: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
-	68,  // 78: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	86,  // 79: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	87,  // 80: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	88,  // 81: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	89,  // 82: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
-	69,  // 83: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
-	70,  // 84: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
-	71,  // 85: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
-	72,  // 86: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
-	73,  // 87: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
-	74,  // 88: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
-	77,  // 89: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
-	78,  // 90: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
-	79,  // 91: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	80,  // 92: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	81,  // 93: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	82,  // 94: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
-	84,  // 95: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	85,  // 96: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
-	58,  // 97: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	76,  // 98: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 99: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 100: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	75,  // 101: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	83,  // 102: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 103: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	91,  // 104: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	92,  // 105: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	97,  // 106: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	98,  // 107: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	99,  // 108: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	109, // 109: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	100, // 110: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	102, // 111: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	104, // 112: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	105, // 113: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	106, // 114: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	107, // 115: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	108, // 116: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	75,  // 117: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	101, // 118: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	96,  // 119: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	95,  // 120: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
-	91,  // 121: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	82,  // 122: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 123: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 124: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	31,  // 125: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	103, // 126: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	31,  // 127: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	32,  // 128: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	69,  // 129: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	113, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	113, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	111, // 132: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
-	113, // 133: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
-	11,  // 134: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	144, // 135: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	113, // 136: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	113, // 137: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	113, // 138: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
-	113, // 139: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
-	145, // 140: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	113, // 141: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	113, // 142: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	111, // 143: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
-	115, // 144: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
-	113, // 145: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
-	113, // 146: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
-	117, // 147: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	121, // 148: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	123, // 149: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	125, // 150: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	127, // 151: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	131, // 152: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	129, // 153: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	139, // 154: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	141, // 155: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	137, // 156: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	134, // 157: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	122, // 158: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	124, // 159: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	126, // 160: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	128, // 161: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	133, // 162: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	130, // 163: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	140, // 164: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	142, // 165: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	138, // 166: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	136, // 167: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 168: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 169: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 170: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	111, // 171: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
-	132, // 172: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	113, // 173: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	93,  // 174: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	135, // 175: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	135, // 176: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 177: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 178: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	143, // 179: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	113, // 180: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	181, // [181:181] is the sub-list for method output_type
-	181, // [181:181] is the sub-list for method input_type
-	181, // [181:181] is the sub-list for extension type_name
-	181, // [181:181] is the sub-list for extension extendee
-	0,   // [0:181] is the sub-list for field type_name
+	30,  // 26: trivet.v1.Compare.unchanged:type_name -> trivet.v1.Observation
+	31,  // 27: trivet.v1.Observation.entries:type_name -> trivet.v1.EntryRange
+	0,   // 28: trivet.v1.Problem.code:type_name -> trivet.v1.Code
+	33,  // 29: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
+	0,   // 30: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
+	32,  // 31: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
+	35,  // 32: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
+	36,  // 33: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
+	37,  // 34: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
+	38,  // 35: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
+	39,  // 36: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
+	46,  // 37: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
+	47,  // 38: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
+	48,  // 39: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
+	49,  // 40: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
+	50,  // 41: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
+	51,  // 42: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
+	40,  // 43: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
+	41,  // 44: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
+	42,  // 45: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
+	43,  // 46: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
+	45,  // 47: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
+	58,  // 48: trivet.v1.Result.page:type_name -> trivet.v1.RangePage
+	13,  // 49: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
+	13,  // 50: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
+	13,  // 51: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
+	13,  // 52: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
+	13,  // 53: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
+	44,  // 54: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
+	34,  // 55: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
+	33,  // 56: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
+	78,  // 57: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
+	53,  // 58: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
+	15,  // 59: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
+	61,  // 60: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
+	54,  // 61: trivet.v1.BatchOp.query:type_name -> trivet.v1.Query
+	34,  // 62: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
+	6,   // 63: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
+	57,  // 64: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
+	13,  // 65: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
+	32,  // 66: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
+	13,  // 67: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
+	13,  // 68: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
+	13,  // 69: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
+	60,  // 70: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
+	15,  // 71: trivet.v1.Command.op:type_name -> trivet.v1.Op
+	93,  // 72: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	62,  // 73: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
+	63,  // 74: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
+	64,  // 75: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
+	65,  // 76: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
+	66,  // 77: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
+	67,  // 78: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
+	68,  // 79: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
+	69,  // 80: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
+	70,  // 81: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
+	71,  // 82: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
+	89,  // 83: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	90,  // 84: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	91,  // 85: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	92,  // 86: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	72,  // 87: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
+	73,  // 88: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
+	74,  // 89: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
+	75,  // 90: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
+	76,  // 91: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
+	77,  // 92: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
+	80,  // 93: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
+	81,  // 94: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
+	82,  // 95: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
+	83,  // 96: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	84,  // 97: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	85,  // 98: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	87,  // 99: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	88,  // 100: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	61,  // 101: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	79,  // 102: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 103: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 104: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	78,  // 105: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	86,  // 106: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 107: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	94,  // 108: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	95,  // 109: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	100, // 110: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	101, // 111: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	102, // 112: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	112, // 113: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	103, // 114: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	105, // 115: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	107, // 116: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	108, // 117: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	109, // 118: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	110, // 119: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	111, // 120: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	78,  // 121: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	104, // 122: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	99,  // 123: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	98,  // 124: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
+	94,  // 125: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	85,  // 126: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 127: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 128: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	33,  // 129: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	106, // 130: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	33,  // 131: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	34,  // 132: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	72,  // 133: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	116, // 134: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	116, // 135: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	114, // 136: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
+	116, // 137: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
+	11,  // 138: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	147, // 139: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	116, // 140: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	116, // 141: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	116, // 142: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
+	116, // 143: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
+	148, // 144: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	116, // 145: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	116, // 146: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	114, // 147: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	118, // 148: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
+	116, // 149: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
+	116, // 150: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
+	120, // 151: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	124, // 152: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	126, // 153: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	128, // 154: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	130, // 155: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	134, // 156: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	132, // 157: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	142, // 158: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	144, // 159: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	140, // 160: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	137, // 161: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	125, // 162: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	127, // 163: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	129, // 164: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	131, // 165: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	136, // 166: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	133, // 167: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	143, // 168: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	145, // 169: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	141, // 170: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	139, // 171: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	34,  // 172: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	32,  // 173: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	32,  // 174: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	114, // 175: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	135, // 176: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	116, // 177: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	96,  // 178: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	138, // 179: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	138, // 180: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 181: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	32,  // 182: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	146, // 183: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	116, // 184: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	185, // [185:185] is the sub-list for method output_type
+	185, // [185:185] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -13679,7 +14057,7 @@ func file_trivet_proto_init() {
 	}
 	file_trivet_proto_msgTypes[7].OneofWrappers = []any{}
 	file_trivet_proto_msgTypes[10].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[19].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[21].OneofWrappers = []any{
 		(*Result_Put)(nil),
 		(*Result_Delete)(nil),
 		(*Result_Get)(nil),
@@ -13696,8 +14074,9 @@ func file_trivet_proto_init() {
 		(*Result_Job)(nil),
 		(*Result_Receive)(nil),
 		(*Result_Index)(nil),
+		(*Result_Page)(nil),
 	}
-	file_trivet_proto_msgTypes[44].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[47].OneofWrappers = []any{
 		(*Command_Op)(nil),
 		(*Command_Marker)(nil),
 		(*Command_LeaseGrant)(nil),
@@ -13729,9 +14108,9 @@ func file_trivet_proto_init() {
 		(*Command_IndexDrop)(nil),
 		(*Command_QuotaSet)(nil),
 	}
-	file_trivet_proto_msgTypes[56].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[72].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[81].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[59].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[75].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[84].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -13748,7 +14127,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Quota)(nil),
 		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[106].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[109].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -13760,7 +14139,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[107].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[110].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -13778,7 +14157,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   133,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
