@@ -16,6 +16,7 @@ from typing import Any
 from unittest import mock
 
 from trivet import Client, Job, Once, TrivetError
+from trivet._config import Config
 from trivet._transport import Transport
 
 ABSENT: list[object] = [None]
@@ -42,7 +43,7 @@ EXCEPTIONS = {
     "A read's missing cursor or bound means none": """after start start64 start_after end end64 end_at limit offset
         revision min_mod_revision max_mod_revision min_create_revision max_create_revision""",
     "It shapes the result": "reverse count keys_only count_only sort order prev",
-    "A missing flag is off, which is the narrower choice": "all dead refund repeatable",
+    "A missing flag is off, which is the narrower choice": "all dead refund repeatable evictable replace check",
     "The service's caller may send no key, and the client's own retries are still applied once": "idempotency_key seq",
     "It says how to store a write, not whether to apply it": """ttl expires_at keep_ttl keep_lease lease delay run_at
         group error owner""",
@@ -202,3 +203,28 @@ class ConditionsTest(unittest.TestCase):
             else:
                 self.assertRaisesRegex(TrivetError, "^not_indexable", self.client.put, f"{name}/a", {"n": "text"})
             self.client.request("DELETE", f"/v1/indexes/{name}")
+
+    def test_a_near_miss_of_a_variable_that_the_client_would_use_is_refused(self) -> None:
+        def configure(environment: dict[str, str], endpoints: str | None = None) -> None:
+            Config(endpoints, None, None, None, None, None, None, 10, environment)
+
+        url = "http://127.0.0.1:1"
+        for name in (
+            "TRIVET_ENDPOINT",
+            "TRIVET_ENDPIONTS",
+            "TRIVET_ENDPOINTSS",
+            "trivet-endpoints",
+            "\ufeffTRIVET_ENDPOINTS",
+        ):
+            self.assertRaisesRegex(ValueError, "did you mean TRIVET_ENDPOINTS", configure, {name: url})
+            configure({name: ""})
+            configure({name: url, "TRIVET_ENDPOINTS": url})
+            configure({name: url}, url)
+        self.assertRaisesRegex(ValueError, "did you mean TRIVET_TOKEN_FILE", configure, {"TRIVET_TOKENFILE": "a"})
+        # Kubernetes sets most of these for services named trivet, trivet-ca and trivet-client.
+        for name in ("PORT", "SERVICE_HOST", "PORT_7071_TCP", "CA_PORT", "CLIENT_PORT", "TOKENS", "CLIENT_CA", "ID"):
+            configure({f"TRIVET_{name}": url})
+
+    def test_a_duration_that_is_a_string_is_refused_with_its_unit(self) -> None:
+        for name in ("ttl", "timeout"):
+            self.assertRaisesRegex(TypeError, "number of seconds", self.client.put, self.key, 2, **{name: "60"})

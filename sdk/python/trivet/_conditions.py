@@ -31,10 +31,11 @@ def _lacks_value(name: str, value: object, kind: Kind, open_ended: bool) -> bool
     return name == "guard" and isinstance(value, list | tuple) and not value
 
 
-def _hint(name: str, kind: Kind) -> str:
-    if name == "if_revision":
-        return " (to require a missing key, pass 0)"
-    return " (an open-ended delete needs all=True)" if kind == "delete" and name in _BOUNDS else ""
+def _advice(name: str, kind: Kind) -> str:
+    what = "its comparison" if kind == "comparison" else "it"
+    if name in ("if_revision", "number"):
+        return f"{what} (to require a missing key, pass 0)"
+    return f"{what} (an open-ended delete needs all=True)" if kind == "delete" and name in _BOUNDS else what
 
 
 def require_values(fields: Mapping[str, object], kind: Kind = None) -> None:
@@ -43,7 +44,7 @@ def require_values(fields: Mapping[str, object], kind: Kind = None) -> None:
     for name, value in fields.items():
         if _lacks_value(name, value, kind, open_ended):
             state = "None" if value is None else "empty"
-            raise TypeError(f"{name} is {state}: give it a value, or omit it{_hint(name, kind)}")
+            raise TypeError(f"{name} is {state}: give it a value, or omit {_advice(name, kind)}")
 
 
 def require_nested_values(part: object, kind: Kind = None) -> None:

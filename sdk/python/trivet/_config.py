@@ -8,6 +8,7 @@ from time import monotonic
 from urllib.parse import urlsplit
 
 from ._errors import warn_ignored
+from ._variables import variable
 
 FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
@@ -56,7 +57,7 @@ class Config:
         environment: Mapping[str, str],
     ) -> None:
         def env(name: str) -> str | None:
-            return environment.get(f"TRIVET_{name}") or None
+            return variable(environment, f"TRIVET_{name}")
 
         certs = certs or env("CERTS")
 

@@ -26,6 +26,7 @@ class Item:
     mod_revision: int
     remaining: float | None = None
     """The time until the key expires. Only `get` and `touch` set it."""
+    evictable: bool = False
 
 
 @dataclass(frozen=True)
@@ -63,7 +64,7 @@ class Page:
 @dataclass(frozen=True)
 class Deleted:
     key: str
-    reason: Literal["delete", "expired"]
+    reason: Literal["delete", "expired", "evicted"]
 
 
 @dataclass(frozen=True)
@@ -93,7 +94,7 @@ def value_of(raw: dict[str, Any]) -> Any:
 
 
 def item_of(raw: dict[str, Any], remaining_ms: int | bytes | None = None) -> Item:
-    return Item(key_of(raw), value_of(raw), raw["version"], raw["create_revision"], raw["mod_revision"], seconds(remaining_ms))
+    return Item(key_of(raw), value_of(raw), raw["version"], raw["create_revision"], raw["mod_revision"], seconds(remaining_ms), "evictable" in raw)
 
 
 def seconds(ms: int | bytes | None) -> float | None:
@@ -101,7 +102,11 @@ def seconds(ms: int | bytes | None) -> float | None:
 
 
 def in_seconds(time: Duration) -> float:
-    return time.total_seconds() if isinstance(time, timedelta) else time
+    if isinstance(time, timedelta):
+        return time.total_seconds()
+    if not hasattr(time, "__float__"):
+        raise TypeError(f"a duration must be a number of seconds or a timedelta, not the {type(time).__name__} {time!r}")
+    return time
 
 
 def duration(time: Duration | None) -> str | None:

@@ -98,8 +98,8 @@ export class Trivet {
    */
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
-    const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'ifRevision'), query, body: encodeValue(value) });
+    const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined, evictable: options.evictable || undefined };
+    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision'), query, body: encodeValue(value) });
   }
 
   /**

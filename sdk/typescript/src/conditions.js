@@ -27,14 +27,16 @@ export function requireValues(fields, kind) {
   for (const [name, value] of Object.entries(fields)) {
     if (!lacksValue(name, value, kind, all)) continue;
     const state = value === undefined || value === null ? value : 'empty';
-    throw new TypeError(`${name} is ${state}: give it a value, or omit it${hint(name, kind)}`);
+    throw new TypeError(`${name} is ${state}: give it a value${advice(name, kind)}`);
   }
 }
 
 /** @type {(name: string, kind?: Kind) => string} */
-function hint(name, kind) {
-  if (name === 'ifRevision') return ' (to require a missing key, pass item?.modRevision ?? 0)';
-  return kind === 'delete' && bounds.has(name) ? ' (an open-ended delete needs all: true)' : '';
+function advice(name, kind) {
+  const missingKey = ' (for a key that may be missing, pass item?.modRevision ?? 0)';
+  if (kind === 'comparison') return `, or omit its comparison${name === 'number' ? missingKey : ''}`;
+  if (name === 'ifRevision') return `, or omit it${missingKey}`;
+  return `, or omit it${kind === 'delete' && bounds.has(name) ? ' (an open-ended delete needs all: true)' : ''}`;
 }
 
 /** Checks a document of the API, with its comparisons and operations. @type {(part: unknown, kind?: Kind) => void} */

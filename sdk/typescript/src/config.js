@@ -3,6 +3,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { now } from './time.js';
+import { variable } from './variables.js';
 
 const defaultEndpoints = 'http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073';
 const reloadEvery = 3000;
@@ -41,7 +42,7 @@ export class Config {
 
   /** @param {Options & {[environment]?: NodeJS.ProcessEnv}} options */
   constructor(options) {
-    const env = (/** @type {string} */ name) => (options[environment] ?? process.env)[`TRIVET_${name}`] || undefined;
+    const env = (/** @type {string} */ name) => variable(options[environment] ?? process.env, `TRIVET_${name}`);
     const certs = options.certs || env('CERTS');
     const inCerts = (/** @type {string} */ name) => (certs && existsSync(join(certs, name)) ? join(certs, name) : undefined);
     // A directory may rely on the system's CAs. One with none of the files is a mistake, which reading ca.crt reports.

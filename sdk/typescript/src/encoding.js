@@ -113,4 +113,4 @@ export const keyOf = ({ key = '', key64 }) => (key64 ? { key: Buffer.from(key64,
 /** @type {<T>(raw: RawItem) => Item<T>} */
 export const itemOf = (raw) => Object.assign(keyOf(raw), {
   value: /** @type {never} */ (valueOf(raw)), version: raw.version, createRevision: raw.create_revision, modRevision: raw.mod_revision,
-});
+}, raw.evictable && { evictable: true });

@@ -58,7 +58,13 @@ export interface ConditionOptions extends IdempotentOptions {
   /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. */
   ifRevision?: number;
 }
-export interface PutOptions extends ConditionOptions { ttl?: number; expiresAt?: Date; keepTtl?: boolean }
+export interface PutOptions extends ConditionOptions {
+  ttl?: number;
+  expiresAt?: Date;
+  keepTtl?: boolean;
+  /** Makes the key a cache entry, which the cluster deletes when it needs the space. */
+  evictable?: boolean;
+}
 export interface UpdateOptions extends WriteOptions {
   /** Applies if the update creates the key. */
   ttl?: number;
@@ -71,7 +77,7 @@ export interface Once {
   key?: string | null;
   /** Describes the request, such as its method, path and body. Another request with the same key is refused. */
   request?: string | Uint8Array | null;
-  /** How long the record is kept. The default is 600,000, which is 10 minutes. */
+  /** How long the record is kept. The default is 600,000, which is 10 minutes, and the minimum is 10,000. */
   ttl?: number;
 }
 export interface OnceOutcome<T = unknown, R = unknown> {
@@ -109,6 +115,8 @@ export interface Item<T = unknown> {
   modRevision: number;
   /** The time until the key expires. Only `get`, `getMany` and `touch` set it. */
   remaining?: number;
+  /** Set if the cluster may evict the key. */
+  evictable?: boolean;
 }
 export interface Written { revision: number; version: number }
 export interface Counter<N extends Integer = Integer> { value: N; revision: number; remaining?: number }
@@ -142,7 +150,7 @@ export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: 
 // that is null counts as absent, except that `json: null` is the JSON value null where a value or an operand is needed.
 export interface Payload { json?: unknown; value?: string; value64?: string }
 export interface RawItem extends Payload {
-  key?: string; key64?: string; version: number; create_revision: number; mod_revision: number;
+  key?: string; key64?: string; version: number; create_revision: number; mod_revision: number; evictable?: boolean;
 }
 /** Milliseconds, or a string such as "30s". */
 type Duration = number | string;
@@ -156,7 +164,7 @@ export type Compare = (Key | { prefix: string }) & Payload & {
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: Duration } & Key)
   | ({ op: 'touch'; ttl?: Duration } & Key)
@@ -186,7 +194,7 @@ export type WatchOptions = ({ prefix: string; key?: never } | { key: string; pre
   /** Called while no member can be reached. The default prints the error. */
   onError?: (error: unknown) => void;
 };
-export type WatchEvent<T = unknown> = ({ type: 'put' } & Item<T>) | { type: 'delete'; key: string; key64?: string; reason: 'delete' | 'expired' };
+export type WatchEvent<T = unknown> = ({ type: 'put' } & Item<T>) | { type: 'delete'; key: string; key64?: string; reason: 'delete' | 'expired' | 'evicted' };
 export type Update<T = unknown> =
   | { type: 'snapshot'; revision: number; items: Item<T>[] }
   | { type: 'change'; revision: number; events: WatchEvent<T>[] };

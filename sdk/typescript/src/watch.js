@@ -1,7 +1,7 @@
 /** @import { Api } from './api.js' */
 /** @import { Attempt } from './member.js' */
 /** @import { Item, Problem, RawItem, Update, WatchOptions } from './types.js' */
-/** @typedef {RawItem & {type: 'put' | 'delete', reason: 'delete' | 'expired'}} RawEvent */
+/** @typedef {RawItem & {type: 'put' | 'delete', reason: 'delete' | 'expired' | 'evicted'}} RawEvent */
 /** @typedef {{type: string, revision: number, items: RawItem[], events: RawEvent[], problem: Problem}} Frame */
 import { itemOf, keyOf, parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';

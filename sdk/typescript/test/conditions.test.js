@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
+import { Config, environment } from '../src/config.js';
 import { Trivet } from '../src/index.js';
 import { Transport } from '../src/transport.js';
 
@@ -36,7 +37,7 @@ const exceptions = {
   "A read's missing cursor or bound means none": `after start start64 startAfter end end64 endAt limit offset revision
     min_mod_revision max_mod_revision min_create_revision max_create_revision`,
   'It shapes the result': 'reverse count keys_only count_only sort order prev',
-  'A missing flag is off, which is the narrower choice': 'all dead refund repeatable',
+  'A missing flag is off, which is the narrower choice': 'all dead refund repeatable evictable replace check',
   "The service's caller may send no key, and the client's own retries are still applied once": 'idempotencyKey seq',
   'It says how to store a write, not whether to apply it': `ttl expiresAt expires_at keepTtl keep_lease lease delay runAt
     run_at group error owner`,
@@ -231,4 +232,33 @@ test('a new index is strict unless strict is false, and a declaration without it
     await (options.strict === false ? put : assert.rejects(put, { code: 'not_indexable' }));
     await trivet.request('DELETE', `/v1/indexes/${name}`);
   }
+});
+
+test('a near miss of a variable that the client would use is refused', () => {
+  const configure = (env, options) => new Config({ ...options, [environment]: env });
+  const url = 'http://127.0.0.1:1';
+  for (const name of 'TRIVET_ENDPOINT TRIVET_ENDPIONTS TRIVET_ENDPOINTSS trivet-endpoints \ufeffTRIVET_ENDPOINTS'.split(
+    ' ',
+  )) {
+    assert.throws(() => configure({ [name]: url }), /did you mean TRIVET_ENDPOINTS/);
+    configure({ [name]: '' });
+    configure({ [name]: url, TRIVET_ENDPOINTS: url });
+    configure({ [name]: url }, { endpoints: url });
+  }
+  assert.throws(() => configure({ TRIVET_TOKENFILE: 'a' }), /did you mean TRIVET_TOKEN_FILE/);
+  // Kubernetes sets most of these for services named trivet, trivet-ca and trivet-client.
+  for (const name of 'PORT SERVICE_HOST PORT_7071_TCP CA_PORT CLIENT_PORT TOKENS CLIENT_CA ID'.split(' '))
+    configure({ [`TRIVET_${name}`]: url });
+});
+
+test('a record whose TTL was meant in seconds is refused', async () => {
+  for (const ttl of [600, 3600])
+    await assert.rejects(trivet.updateOnce({ prefix: key, key, ttl }, [key], assert.fail), /in milliseconds/);
+});
+
+test('an undefined field of a patch changes nothing', async () => {
+  const own = randomUUID();
+  await trivet.put(own, { a: 1, b: 1 });
+  await trivet.patch(own, { a: undefined, b: 2 });
+  assert.deepEqual((await trivet.get(own)).value, { a: 1, b: 2 });
 });
