@@ -207,8 +207,13 @@ const expirySlack = 2 * time.Second
 // loadDelay is the time by which a key may outlive its row, because its TTL started at the load, not at the export.
 const loadDelay = time.Minute
 
-// sameExpiry reports whether a key expires as its row says. The TTL of a row may be the time that its key had left,
-// so it may be anything between the key's remaining time and its TTL.
+// sameTTL reports whether the TTL of a row fits its key. It may be the time that the key had left, so it may be
+// anything between the key's remaining time and its full TTL.
+func sameTTL(row, full, remaining time.Duration) bool {
+	return row <= full+expirySlack && row+loadDelay >= min(full, remaining)
+}
+
+// sameExpiry reports whether a key expires as its row says.
 func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 	if permanent := p.TTL == 0 && p.ExpiresAt.IsZero(); permanent || it.Lease == 0 {
 		return permanent && it.Lease == 0
@@ -217,7 +222,7 @@ func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 	case it.ExpiresAt.IsZero(): // the member does not know more
 		return true
 	case p.TTL > 0:
-		return err != nil || ttl > 0 && p.TTL <= ttl+expirySlack && p.TTL+loadDelay >= min(ttl, time.Until(it.ExpiresAt))
+		return err != nil || ttl > 0 && sameTTL(p.TTL, ttl, time.Until(it.ExpiresAt))
 	case ttl > 0:
 		return it.ExpiresAt.Sub(p.ExpiresAt).Abs() <= expirySlack
 	}

@@ -37,8 +37,8 @@ func (l *fileLoad) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error 
 	return errDiffers // another client keeps writing the key
 }
 
-// reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. A TTL is restarted
-// instead of compared, because one that is computed from a time differs in every run.
+// reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. It never
+// rewrites the key, but restarts a TTL that equals the pair's.
 func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
 	switch permanent := expiryOf(p) == nil; {
 	case !jsonobj.Equal(p.Value, item.Value), permanent != (item.Lease == 0):
@@ -58,11 +58,18 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 		if p.TTL == 0 && lease.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond {
 			return nil
 		}
-	case p.TTL > 0:
-		if err = l.putAt(ctx, p, item.ModRevision); failedCondition(err) {
+	case p.TTL == lease.TTL:
+		switch _, err = l.c.Touch(ctx, item.Key); {
+		case errors.Is(err, client.ErrNotFound):
 			return errKeyChanged
+		case errors.Is(err, client.ErrNoTTL): // the owner of a granted lease renews it
+			return nil
 		}
 		return err
+	case p.TTL > 0:
+		if sameTTL(p.TTL, lease.TTL, lease.Remaining) {
+			return nil
+		}
 	case (time.Until(p.ExpiresAt) - lease.Remaining).Abs() <= expirySlack: // the row was exported from this key
 		return nil
 	}

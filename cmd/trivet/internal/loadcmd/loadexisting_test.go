@@ -58,3 +58,25 @@ func TestDoubtfulLinesStopAPipeBeforeItsFirstWrite(t *testing.T) {
 	}
 	s.load(0, first+first, "")
 }
+
+func TestALoadWithoutMergeNeitherChangesATTLNorDetachesALease(t *testing.T) {
+	s := newSyncSite(t)
+	lease, err := s.LeaseGrant(t.Context(), time.Hour)
+	require.NoError(t, err)
+	s.put("leased", "v", client.WithLease(lease.ID))
+	s.put("own", "v", client.WithTTL(time.Hour))
+	before := s.items()
+	for ttl, status := range map[string]int{"1m": cli.ExitNo, "1h": 0, "2h": cli.ExitNo} {
+		s.load(status, "leased,v\nown,v\n", "--columns key,value --ttl "+ttl)
+		require.Equal(t, before, s.items(), ttl)
+	}
+}
+
+func TestAnEmptyPipeIsLoadedOnlyIfNoRowsAreExpected(t *testing.T) {
+	s := newSyncSite(t)
+	status, _, stderr := loadRows(t, s.cluster, "")
+	require.Equal(t, cli.ExitUsage, status)
+	require.Contains(t, stderr, "--expect-rows 0")
+	status, _, _ = loadRows(t, s.cluster, "", "--expect-rows", "0")
+	require.Zero(t, status)
+}

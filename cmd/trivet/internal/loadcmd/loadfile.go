@@ -132,6 +132,9 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, cmp.Or(context.Cause(ctx), err))
 		}
 		defer file.Close()
+		if info, err := file.Stat(); err == nil && info.Size() == 0 && l.expectedRows == nil {
+			return cli.Failf(cli.ExitUsage, "%s is empty: check the command that provides it, or pass --expect-rows 0", l.log.name)
+		}
 	}
 	checked, err := l.checkAndRewind(ctx, file)
 	if err != nil {
