@@ -1,5 +1,5 @@
 // Package textfile decodes text files as editors and shells save them: UTF-8 with or without a byte
-// order mark, or UTF-16 with one. Invalid UTF-16 becomes U+FFFD.
+// order mark, or UTF-16 with one.
 package textfile
 
 import (
@@ -13,8 +13,11 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// ErrNotUTF8 reports text in an unsupported encoding.
-var ErrNotUTF8 = errors.New("not UTF-8 text: save the file as UTF-8")
+var (
+	// ErrNotUTF8 reports text in an unsupported encoding.
+	ErrNotUTF8     = errors.New("not UTF-8 text: save the file as UTF-8")
+	errUndecodable = errors.New("the text is truncated, or invalid in its encoding: save the file as UTF-8")
+)
 
 // Decode returns data as valid UTF-8 without a byte order mark.
 func Decode(data []byte) ([]byte, error) {
@@ -34,5 +37,20 @@ func NewReader(r io.Reader) io.Reader { return NewEncodedReader(r, encoding.Nop)
 
 // NewEncodedReader is like NewReader, but decodes input without a byte order mark as enc.
 func NewEncodedReader(r io.Reader, enc encoding.Encoding) io.Reader {
-	return transform.NewReader(r, unicode.BOMOverride(enc.NewDecoder()))
+	return transform.NewReader(r, lossless{unicode.BOMOverride(enc.NewDecoder())})
+}
+
+// lossless fails where a decoder replaces invalid input with U+FFFD.
+type lossless struct{ transform.Transformer }
+
+func (l lossless) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	nDst, nSrc, err = l.Transformer.Transform(dst, src, atEOF)
+	added := bytes.Count(dst[:nDst], []byte("\ufffd"))
+	for _, original := range []string{"\ufffd", "\xfd\xff", "\xff\xfd"} { // in UTF-8 and both forms of UTF-16
+		added -= bytes.Count(src[:nSrc], []byte(original))
+	}
+	if added > 0 {
+		return 0, 0, errUndecodable
+	}
+	return nDst, nSrc, err
 }

@@ -2,10 +2,13 @@ package textfile
 
 import (
 	"bytes"
+	"io"
+	"strings"
 	"testing"
 	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/charmap"
 )
 
 func TestDecodeAcceptsUTF8AndUTF16(t *testing.T) {
@@ -21,8 +24,17 @@ func TestDecodeAcceptsUTF8AndUTF16(t *testing.T) {
 		require.Equal(t, text, string(got))
 		require.NoError(t, iotest.TestReader(NewReader(iotest.OneByteReader(bytes.NewReader(saved))), got))
 	}
-	for _, saved := range []string{"caf\xe9", "\xEF\xBB\xBFcaf\xe9"} {
+	for _, saved := range []string{"caf\xe9", "\xEF\xBB\xBFcaf\xe9", "\xFF\xFEx", "\xFF\xFE\x34\xD8", "\xFF\xFE\x34\xD8a\x00"} {
 		_, err := Decode([]byte(saved))
 		require.ErrorContains(t, err, "save the file as UTF-8")
 	}
+}
+
+func TestAReplacementCharacterIsReadOnlyIfTheInputHasIt(t *testing.T) {
+	for _, saved := range []string{"\ufffd", "\ufeff\ufffd", "\xFF\xFE\xFD\xFF", "\xFE\xFF\xFF\xFD"} {
+		require.NoError(t, iotest.TestReader(NewReader(iotest.OneByteReader(strings.NewReader(saved))), []byte("\ufffd")))
+	}
+	text, err := io.ReadAll(NewEncodedReader(strings.NewReader("caf\x81"), charmap.Windows1252))
+	require.Error(t, err)
+	require.NotContains(t, string(text), "\ufffd")
 }
