@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"trivet/internal/certs"
+	"trivet/internal/envname"
 	"trivet/internal/textfile"
 )
 
@@ -26,6 +27,8 @@ import (
 //   - TRIVET_TOKEN_FILE is the path of the token, and takes precedence over TRIVET_TOKEN.
 //   - TRIVET_CLIENT_CERT and TRIVET_CLIENT_KEY are the paths of a client certificate and its key, which are
 //     read once.
+//
+// It fails if no variable names an endpoint, but one such as TRIVET_ENDPOINT seems meant to.
 func ConfigFromEnv() (Config, error) {
 	cfg, err := configFromEnv()
 	if err != nil {
@@ -64,6 +67,11 @@ func configFromEnv() (cfg Config, err error) {
 			return cfg, fmt.Errorf("TRIVET_CERTS: %s: %w", path, err)
 		}
 		list = string(data) + "\n" // never empty, so that splitEndpoints rejects an empty file
+	}
+	if list == "" { // Open would fall back to localhost
+		if err := envname.Check(os.Environ(), nil, "TRIVET_ENDPOINTS", "TRIVET_CERTS"); err != nil {
+			return cfg, err
+		}
 	}
 	cfg.Endpoints, err = splitEndpoints(list, cfg.TLS != nil)
 	return cfg, err

@@ -63,3 +63,16 @@ func TestConfigFromEnvReadsEndpointsTokensAndCertificates(t *testing.T) {
 		require.ErrorContains(t, err, "TRIVET_"+name)
 	}
 }
+
+func TestConfigFromEnvRefusesANearMissThatWouldSelectLocalhost(t *testing.T) {
+	for _, name := range []string{"ENDPOINT", "ENDPIONTS", "endpoints", "CERT"} {
+		t.Run(name, func(t *testing.T) {
+			_, err := configFrom(t, name+"=a")
+			require.ErrorContains(t, err, "did you mean")
+			for _, harmless := range [][]string{{name + "=a", "ENDPOINTS=b"}, {name + "=", "PORT=tcp://a:1", "SERVICE_HOST=a", "POOL=p"}} {
+				_, err = configFrom(t, harmless...)
+				require.NoError(t, err, harmless)
+			}
+		})
+	}
+}

@@ -100,10 +100,10 @@ func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (
 }
 
 // DeclareIndex creates an index, which the cluster builds in the background. It succeeds if an identical index
-// exists, and rebuilds that index if its build has failed.
+// exists. It replaces an index whose build has failed, even with another definition.
 //
-// It returns [ErrIndexConflict] if the name has another definition or there are too many indexes. On a secured
-// cluster, a new index requires a [RuleOfIndexes].
+// It returns [ErrIndexConflict] if any other index of that name has another definition, or if there are too many
+// indexes. On a secured cluster, a new index requires a [RuleOfIndexes].
 func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) error {
 	r, e := indexRequest("create", http.MethodPut, name)
 	if e != nil {

@@ -36,7 +36,7 @@ const (
 )
 
 // ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered, MaxWait or
-// SkipSuspects. Work ignores the last two.
+// SkipSuspects. Work refuses the last two.
 type ReceiveOption struct{ set func(*receiver) }
 
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited

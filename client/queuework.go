@@ -96,7 +96,7 @@ func (e permanentError) Unwrap() error { return e.error }
 // first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
 	w := &worker{
-		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
+		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, wait: forever, maxAttempts: 25},
 		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
 	}
 	w.log = q.c.loggerOrDefault()
@@ -106,7 +106,6 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	if e := w.check(); e != nil {
 		return e
 	}
-	w.skipSuspects = false
 	if w.ordered {
 		w.concurrency = 1
 	}
@@ -158,6 +157,8 @@ func (w *worker) check() *Error {
 	switch {
 	case w.handle == nil:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the handler is nil")
+	case w.wait != forever || w.skipSuspects:
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "MaxWait and SkipSuspects apply only to Receive and ReceiveBatch: omit them")
 	case w.concurrency < 1 || w.concurrency > maxConcurrency:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the concurrency must be between 1 and %d", maxConcurrency)
 	case w.timeout < 0 || w.grace < 0:

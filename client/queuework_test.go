@@ -549,3 +549,12 @@ func TestCanceledJobIsAcknowledgedOnlyByDone(t *testing.T) {
 		require.Equal(t, "2", string(mustGet(t, c, "results").Value))
 	})
 }
+
+func TestWorkRefusesTheOptionsThatItCannotHonor(t *testing.T) {
+	q := open(t, trivettest.Start(t, trivettest.Nodes(1)).Config()).Queue("q")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, option := range []client.WorkOption{client.MaxWait(0), client.MaxWait(time.Minute), client.SkipSuspects()} {
+		require.ErrorIs(t, q.Work(ctx, lasting(0), option), client.ErrBadRequest)
+	}
+}

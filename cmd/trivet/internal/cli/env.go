@@ -9,14 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-)
 
-// envPrefix is the prefix of Trivet's environment variables.
-const envPrefix = "TRIVET_"
+	"trivet/internal/envname"
+)
 
 // EnvName returns the environment variable of a flag: TRIVET_INITIAL_CLUSTER for "initial-cluster".
 func EnvName(flag string) string {
-	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+	return envname.Prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // connectionFlags lists flags that select the cluster, credentials, timeout and output format, as well as
@@ -133,43 +132,14 @@ func FlagVariables(cmd *cobra.Command) map[string]bool {
 // CheckVariableNames returns an error if env has an unknown variable whose name nearly matches that of one that
 // the command would use, for example because of a typo, lowercase letters or a byte order mark. Without the
 // setting, the command could use another cluster, or write an unencrypted backup.
-func CheckVariableNames(cmd *cobra.Command, env []string) (err error) {
-	known := FlagVariables(cmd.Root())
-	for _, v := range env {
-		name, value, _ := strings.Cut(v, "=")
-		plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_"))
-		if value == "" || known[name] || !strings.HasPrefix(plain, envPrefix) {
-			continue
+func CheckVariableNames(cmd *cobra.Command, env []string) error {
+	var wanted []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if HasEnv(f) && !f.Changed {
+			wanted = append(wanted, EnvName(f.Name))
 		}
-		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			meant := EnvName(f.Name)
-			near := plain == meant || !known[plain] && len(plain) >= len(envPrefix)+4 && isTypo(plain, meant)
-			if near && HasEnv(f) && !f.Changed && os.Getenv(meant) == "" {
-				err = fmt.Errorf("unknown environment variable %+q: did you mean %s? Correct its name, or unset it", name, meant)
-			}
-		})
-	}
-	return err
-}
-
-// isTypo reports whether two words differ by at most one insertion, deletion, substitution or transposition of
-// adjacent letters.
-func isTypo(a, b string) bool {
-	if len(a) > len(b) {
-		a, b = b, a
-	}
-	if len(b)-len(a) > 1 {
-		return false
-	}
-	i := 0
-	for i < len(a) && a[i] == b[i] {
-		i++
-	}
-	if len(a) < len(b) {
-		return a[i:] == b[i+1:]
-	}
-	return i == len(a) || a[i+1:] == b[i+1:] ||
-		i+1 < len(a) && a[i] == b[i+1] && a[i+1] == b[i] && a[i+2:] == b[i+2:]
+	})
+	return envname.Check(env, FlagVariables(cmd.Root()), wanted...)
 }
 
 // HasEnv reports whether an environment variable can set the flag.

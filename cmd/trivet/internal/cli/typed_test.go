@@ -25,12 +25,3 @@ func TestBooleanFlagsAcceptInformalSpellings(t *testing.T) {
 	_, err := typedBool("maybe")
 	require.EqualError(t, err, "must be true or false")
 }
-
-func TestIsTypo(t *testing.T) {
-	for _, word := range []string{"QOUTA", "QUOT", "QUOTAS", "QUITA", "UQOTA", "QUOTTA"} {
-		require.True(t, isTypo(word, "QUOTA"), word)
-	}
-	for _, word := range []string{"", "Q", "QUORUM", "ATOUQ", "QUO", "QOTUA"} {
-		require.False(t, isTypo(word, "QUOTA"), word)
-	}
-}
