@@ -163,7 +163,7 @@ var watchDifferences = []Difference{
 	},
 	{
 		Etcd:   "A watch from the compaction revision includes all events of that revision",
-		Trivet: "It does too, with deletes last. If the deleted keys exceed 16 KiB, or were compacted below feature level 7, it fails as compacted at the next revision",
+		Trivet: "It does too, with deletes last. If the deleted keys exceed 16 KiB, it fails as compacted at the next revision",
 		Why:    "Compaction frees deleted keys",
 	},
 }
