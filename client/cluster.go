@@ -66,6 +66,8 @@ type Status struct {
 	// Twins describes the members of a duplicate cluster, one with the same origin, that are in contact with
 	// this member. If it is not empty, there is a split brain.
 	Twins string
+	// EvictableBytes is the part of Bytes that evictable keys hold.
+	EvictableBytes uint64
 	// QuotaBytes is the storage quota, or 0 if there is none.
 	QuotaBytes uint64
 	// ReservedBytes is the memory reserved beyond Bytes for retries of jobs, queues, TTLs and large values.
@@ -156,7 +158,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		Node: doc.Node, Cluster: doc.Cluster, Role: doc.Role, Leader: doc.Leader, Term: doc.Term,
 		CommitIndex: doc.CommitIndex, AppliedIndex: doc.AppliedIndex,
 		Revision: doc.Revision, CompactRevision: doc.CompactRevision, StateHash: doc.StateHash,
-		Keys: doc.Keys, Bytes: doc.Bytes, Watchers: doc.Watchers,
+		Keys: doc.Keys, Bytes: doc.Bytes, EvictableBytes: doc.EvictableBytes, Watchers: doc.Watchers,
 		Uptime: uptime, Version: doc.Version, Failed: doc.Failed,
 		Twins: doc.Twins, QuotaBytes: doc.QuotaBytes, ReservedBytes: doc.ReservedBytes, HoldLevel: doc.HoldLevel,
 	}

@@ -131,11 +131,12 @@ type itemJSON struct {
 	ModRevision    uint64  `json:"mod_revision"`
 	Version        uint64  `json:"version"`
 	Lease          uint64  `json:"lease"`
+	Evictable      bool    `json:"evictable"`
 }
 
 // item converts j to an Item.
 func (j *itemJSON) item() (Item, error) {
-	it := Item{CreateRevision: j.CreateRevision, ModRevision: j.ModRevision, Version: j.Version, Lease: j.Lease}
+	it := Item{CreateRevision: j.CreateRevision, ModRevision: j.ModRevision, Version: j.Version, Lease: j.Lease, Evictable: j.Evictable}
 	switch {
 	case j.Key != nil:
 		it.Key = *j.Key

@@ -27,6 +27,8 @@ type Item struct {
 	Version uint64
 	// Lease is the ID of the lease that the key is attached to, or 0.
 	Lease uint64
+	// Evictable reports whether the cluster may delete the key to make room.
+	Evictable bool
 }
 
 // PutResult is the result of a put.
@@ -85,7 +87,7 @@ func (c *Client) Get(ctx context.Context, key string, opts ...GetOption) (Item, 
 	}
 	item := Item{
 		Key: key, Value: it.Value, CreateRevision: it.CreateRevision, ModRevision: it.ModRevision,
-		Version: it.Version, Lease: it.Lease,
+		Version: it.Version, Lease: it.Lease, Evictable: it.Evictable,
 	}
 	if item.Value == nil {
 		item.Value = []byte{}
@@ -129,6 +131,7 @@ func itemOfHeaders(key string, a *response) (Item, error) {
 	if it.Value == nil {
 		it.Value = []byte{}
 	}
+	it.Evictable = a.header.Get("Trivet-Evictable") == "true"
 	tag := strings.TrimSuffix(strings.TrimPrefix(a.header.Get("ETag"), `"`), `"`)
 	for _, f := range []struct {
 		name, text string

@@ -23,7 +23,7 @@ type (
 	// a Txn that only reads, a Freshness.
 	TxnOption interface{ toTxn(*params) }
 	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithExpiresAt,
-	// KeepLease, WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
+	// KeepLease, Evictable, WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
 	PutOption interface{ toPut(*params) }
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
@@ -37,7 +37,7 @@ type (
 	// LockOption is an option for Lock, TryLock and Election.Campaign: WithTTL, WithWait, WithOwner or
 	// LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, KeepLease or WithPrev.
+	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, KeepLease, Evictable or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
 	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
@@ -273,6 +273,13 @@ func KeepLease() LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.keepLease = true }}
 }
 
+// Evictable lets the cluster delete the key to make room, as a cache would. A later put without this option,
+// including that of an Update, makes the key ordinary again. Counters, patches and touches keep the mark.
+// Until all members are upgraded to a release that evicts, the write fails.
+func Evictable() LeaseOption {
+	return LeaseOption{func(p *params) { p.evictable = true }}
+}
+
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
 // it is overwritten. The TTL must be between a millisecond and ten years. It is rounded up to whole
 // milliseconds, and to at least one second.
@@ -362,6 +369,7 @@ type params struct {
 
 	hasLease, hasTTL bool
 	keepLease        bool
+	evictable        bool
 	hasExpiresAt     bool
 	expiresAtMS      uint64
 	lease            uint64

@@ -169,7 +169,7 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 		}
 		b = rest
 		// Check the wire type of the known fields. protoField negates the numbers of fixed-size fields.
-		if n := max(field, -field); n <= 6 && (field < 0 || (n <= 2) != (data != nil)) {
+		if n := max(field, -field); n <= 7 && (field < 0 || (n <= 2) != (data != nil)) {
 			return errMalformed, nil // wrong wire type
 		}
 		switch field {
@@ -185,6 +185,8 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 			it.Version = number
 		case 6:
 			it.Lease = number
+		case 7:
+			it.Evictable = number != 0
 		}
 	}
 	switch {
@@ -331,6 +333,8 @@ func (e *Event) read(b []byte, mem *arena) error {
 			if err, lacking = prev.read(data); err == nil {
 				err = lacking
 			}
+		case 5:
+			e.Evicted = number != 0
 		}
 		if err != nil {
 			return err

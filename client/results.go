@@ -102,6 +102,7 @@ func (a *call) decodeGet(data []byte) bool {
 		it := &s.item
 		s.get.Item, it.Key, it.Value = it, bytesOf(a.key), value // the key is never modified
 		it.CreateRevision, it.ModRevision, it.Version, it.Lease = raw.CreateRevision, raw.ModRevision, raw.Version, raw.Lease
+		it.Evictable = raw.Evictable
 	}
 	s.result.Revision, s.result.Result, s.oneofGet.Get = revision, &s.oneofGet, &s.get
 	return true
@@ -195,7 +196,7 @@ func hasField(data []byte, field uint64) bool {
 func itemOf(p *trivetpb.Item, keysOnly bool) Item {
 	it := Item{
 		Key: string(p.Key), Value: p.Value, CreateRevision: p.CreateRevision, ModRevision: p.ModRevision,
-		Version: p.Version, Lease: p.Lease,
+		Version: p.Version, Lease: p.Lease, Evictable: p.Evictable,
 	}
 	switch {
 	case keysOnly:

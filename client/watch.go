@@ -51,6 +51,8 @@ type Event struct {
 	Prev *Item
 	// Expired reports whether the key was deleted because its lease or TTL expired.
 	Expired bool
+	// Evicted reports whether the key was deleted to make room; see [Evictable].
+	Evicted bool
 }
 
 // EventType distinguishes puts from deletes.

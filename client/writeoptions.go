@@ -99,7 +99,7 @@ func (r *request) addHeader(name, value string) {
 	r.header[name] = append(r.header[name], value)
 }
 
-// addLease validates the key's lease or expiry options and adds them to the query.
+// addLease validates the key's lease, expiry and eviction options and adds them to the query.
 func (p *params) addLease(op string, q *queryOf) *Error {
 	if e := p.checkLease(op); e != nil {
 		return e
@@ -113,6 +113,9 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 		q.add("expires_at", units.FormatDeadline(p.expiresAtMS))
 	case p.keepLease:
 		q.add("keep_lease", "true")
+	}
+	if p.evictable {
+		q.add("evictable", "true")
 	}
 	return nil
 }

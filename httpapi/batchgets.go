@@ -52,6 +52,7 @@ func (b *batchRun) nextGetResult() *trivetpb.Result {
 	if it != nil {
 		g.get.Item, g.item.Key, g.item.Value = &g.item, b.keyOfRead(g.done-1), it.Value
 		g.item.CreateRevision, g.item.ModRevision, g.item.Version, g.item.Lease = it.CreateRevision, it.ModRevision, it.Version, it.Lease
+		g.item.Evictable = it.Evictable
 	}
 	return &g.result
 }

@@ -95,6 +95,9 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.setNumber("Trivet-Create-Revision", it.CreateRevision)
 	c.setNumber("Trivet-Version", it.Version)
 	c.setNumber("Trivet-Lease", it.Lease)
+	if it.Evictable {
+		c.set("Trivet-Evictable", "true")
+	}
 	if mediaType == media.JSON {
 		doc := c.newDocument(media.JSON)
 		doc.Item(it)

@@ -20,7 +20,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
 		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: s.node.RecoveredFrom(), HoldLevel: st.HoldLevel,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Revision: data.Revision, CompactRevision: data.CompactRevision,
-		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: data.ReservedBytes,
+		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: data.ReservedBytes, EvictableBytes: data.EvictableBytes,
 		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: visibleHeavyUsers(s.heavyUsers(), c.caller),
 	})
 	return nil

@@ -3,7 +3,7 @@ package store
 import "cmp"
 
 // Background work is work that no request waits for: processing deadlines, building indexes, counting a prefix
-// for its quota, removing stale index entries, and applying a queue's retention. The leader proposes Expire
+// for its quota, removing stale index entries, evicting keys, and applying a queue's retention. The leader proposes Expire
 // commands while there is any.
 //
 // Each command divides its work equally among the sources that have some, and a source that gets a turn
@@ -44,6 +44,9 @@ func (a *applier) steps() (steps []step) {
 	if a.retaining.Len() > 0 {
 		steps = append(steps, a.applyRetentionsUntil)
 	}
+	if a.hasExcess() {
+		steps = append(steps, a.evictExcess)
+	}
 	for i := range a.quotas {
 		if q := &a.quotas[i]; q.Counting() {
 			steps = append(steps, func(until uint64) { a.countUntil(q, until) })
@@ -59,7 +62,7 @@ func (a *applier) steps() (steps []step) {
 
 // hasSteps reports whether there is background work other than processing deadlines.
 func (st *state) hasSteps() bool {
-	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil
+	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil || st.hasExcess()
 }
 
 func (a *applier) classesDue() (n int) {

@@ -112,6 +112,9 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		}
 		st.tree.AddLast(last)
 		st.table.Expect(last)
+		if v.Evictable() {
+			st.addEvictable(last, v)
+		}
 		st.totals.keys++
 		st.totals.bytes += itemBytes(last.Key(), v)
 		st.totals.padding += paddingOf(last.Key(), v)
@@ -142,6 +145,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	in.loadIndexes(st)
 	st.loadQueues()
 	st.quotas = in.restoredQuotas
+	st.recountShared()
 	st.readyTimes = in.rest.readyTimes
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken

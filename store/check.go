@@ -103,7 +103,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	}
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
-		if p := checkKept(op.Put); p != nil {
+		if p := cmp.Or(checkKept(op.Put), checkEvictable(op.Put)); p != nil {
 			return p
 		}
 		if n := len(op.Put.Value); n > l.MaxValueBytes {

@@ -21,7 +21,7 @@
 //     instead (dated.go).
 //   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
 //     anything.
-//   - Every table is bounded. A full table rejects new requests and never evicts.
+//   - Every table is bounded. A full table rejects new requests. Only keys that are marked as evictable are evicted.
 //
 // # Where to read
 //
@@ -30,6 +30,7 @@
 //   - Queues: queue.go, queueops.go and queuewait.go.
 //   - Indexes: index.go, indexbuild.go, indexread.go, indexstale.go and indexsnapshot.go.
 //   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
+//   - Eviction: evict.go and evictable.go.
 //   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and dated.go.
 //   - Bounds on work: work.go, background.go and, for old log entries, fixedsteps.go.
 //   - Exactly-once writes: session.go, resultcache.go and identity.go.

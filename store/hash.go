@@ -23,19 +23,20 @@ import (
 
 // Each kind of object has its own tag byte, which separates the hash domains.
 const (
-	hashState    = 'S'
-	hashItem     = 'I'
-	hashLease    = 'L'
-	hashLock     = 'K'
-	hashWaiter   = 'W'
-	hashSession  = 'N'
-	hashResult   = 'A'
-	hashKeyed    = 'D'
-	hashUpload   = 'U'
-	hashChunk    = 'C'
-	hashCounters = 'R'
-	hashOwner    = 'O'
-	hashLineage  = 'G'
+	hashState     = 'S'
+	hashItem      = 'I'
+	hashEvictable = 'E' // an evictable item
+	hashLease     = 'L'
+	hashLock      = 'K'
+	hashWaiter    = 'W'
+	hashSession   = 'N'
+	hashResult    = 'A'
+	hashKeyed     = 'D'
+	hashUpload    = 'U'
+	hashChunk     = 'C'
+	hashCounters  = 'R'
+	hashOwner     = 'O'
+	hashLineage   = 'G'
 
 	hashCapacity    = 'c'
 	hashPrefixQuota = 'Q'
@@ -56,7 +57,9 @@ const (
 // so the encoding is unambiguous.
 func itemHash(key string, v *keyindex.Version) uint64 {
 	var header [1 + 4 + 4 + 4*8]byte
-	header[0] = hashItem
+	if header[0] = hashItem; v.Evictable() {
+		header[0] = hashEvictable
+	}
 	binary.LittleEndian.PutUint32(header[1:], uint32(len(key)))
 	binary.LittleEndian.PutUint32(header[5:], uint32(v.ValueLen()))
 	binary.LittleEndian.PutUint64(header[9:], v.Create())

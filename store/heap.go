@@ -3,6 +3,8 @@ package store
 import (
 	"slices"
 	"strings"
+
+	"trivet/store/internal/agetree"
 )
 
 // This file has the only estimate of a state's memory, dataHeapBytes. The automatic quota adds to it the memory
@@ -22,7 +24,8 @@ const (
 // dataHeapBytes estimates the memory of the live data, given the numbers of dated leases and queues.
 func (t *totals) dataHeapBytes(dates, queues int) uint64 {
 	return t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
-		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes
+		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes +
+		uint64(t.evictables)*agetree.NodeBytes
 }
 
 // HeapBytes estimates the memory that loading the state takes, without its history. It equals the

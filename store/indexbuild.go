@@ -122,14 +122,14 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 			done = false
 			return false
 		}
-		source, before := a.newSource(v), a.charged(a.totals)
+		source, before := a.newSource(v), a.unevictable()
 		held := source.compute(x)
 		entries := max(1, x.countEntries(held.values))
 		keys += int(entries)
 		a.budget.charge(indexWork * entries)
 		maybeDuplicate := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
-		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
+		full := quota != 0 && a.unevictable() > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
 		if full && a.stale.len() > 0 { // removing the stale documents may free enough space, so retry this key later
 			a.setEntries(x, c, held, indexed{})
 			done = false

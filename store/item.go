@@ -24,6 +24,8 @@ type Item struct {
 	Version uint64
 	// Lease is the ID of the key's lease, or 0.
 	Lease uint64
+	// Evictable reports whether the cluster may delete the key to make room.
+	Evictable bool
 }
 
 // Proto returns the item as a message. It aliases the item's bytes, which must not be modified.
@@ -35,6 +37,7 @@ func (i Item) Proto() *trivetpb.Item {
 		ModRevision:    i.ModRevision,
 		Version:        i.Version,
 		Lease:          i.Lease,
+		Evictable:      i.Evictable,
 	}
 }
 
@@ -47,6 +50,7 @@ func itemOf(key string, v *keyindex.Version) Item {
 		ModRevision:    v.Mod,
 		Version:        v.Number(),
 		Lease:          v.Lease(),
+		Evictable:      v.Evictable(),
 	}
 }
 

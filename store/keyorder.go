@@ -29,7 +29,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return nil, nil, corruptf("record %d, a version of revision %d: %s", in.records-1, m.ModRevision, what)
 	}
 	switch {
-	case m.HasUnknown():
+	case m.HasUnknown(), (m.Evictable || m.Evicted) && in.settings.Level < levelEviction:
 		return bad("a field is not known")
 	case len(key) == 0 || len(key) > MaxKeyBytes:
 		return bad("the key's length")
@@ -37,12 +37,14 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return bad("the value's length")
 	case m.ModRevision < 2 || m.ModRevision > in.header.Revision:
 		return bad("the revision is not one of the store's")
-	case m.Deleted && (m.CreateRevision != 0 || m.Version != 0 || m.Lease != 0 || len(m.Value) != 0):
+	case m.Deleted && (m.CreateRevision != 0 || m.Version != 0 || m.Lease != 0 || len(m.Value) != 0 || m.Evictable):
 		return bad("a tombstone has more than a key and a revision")
 	case !m.Deleted && (m.CreateRevision < 2 || m.CreateRevision > m.ModRevision || m.Version < 1):
 		return bad("the create revision or the version")
 	case !m.Deleted && m.Expired:
 		return bad("what is there has not expired")
+	case m.Evicted && (!m.Deleted || m.Expired), m.Evictable && !mayBeEvictable(key):
+		return bad("it cannot be evicted")
 	}
 	before := k.last
 	if before == nil || key != k.chain.Key() {
@@ -63,9 +65,9 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		prev = before
 	}
 	var v *keyindex.Version
-	switch numbers := (keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}); {
+	switch numbers := (keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease, Evictable: m.Evictable}); {
 	case m.Deleted:
-		v = keyindex.NewTombstone(prev, m.ModRevision, m.Sub, m.Expired)
+		v = keyindex.NewTombstone(prev, m.ModRevision, m.Sub, keyindex.Expired*keyindex.Reason(bit(m.Expired))|keyindex.Evicted*keyindex.Reason(bit(m.Evicted)))
 	case in.keep == keepLeases:
 		s := &k.scratch[in.versions%2]
 		s.value, m.Value = m.Value, s.value
@@ -131,6 +133,7 @@ func (k *keyOrder) finishKey() error {
 	indexed := k.in.indexKey(k.chain, k.last, ends)
 	k.in.countJobKey(k.chain.Key())
 	k.in.totals.keys++
+	k.in.totals.evictables += int(bit(k.last.Evictable()))
 	k.in.totals.bytes += bytes
 	k.in.totals.padding += paddingOf(k.chain.Key(), k.last)
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)

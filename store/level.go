@@ -138,6 +138,8 @@ const (
 	levelStrictBuilds = 12
 	// levelTokenLimit makes the refusal of one token too many final, instead of retryable.
 	levelTokenLimit = 12
+	// levelEviction is the first level with evictable keys (evict.go).
+	levelEviction = 12
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -156,8 +158,10 @@ func formatOf(level uint64) uint32 {
 		return 6 // 6 added the lineage, indexes and delayed jobs
 	case level < levelMeter:
 		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
+	case level < levelEviction:
+		return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
 	}
-	return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
+	return 9 // 9 added evictable keys
 }
 
 // Level returns the state's feature level. It does not wait for an entry that is being applied.
@@ -168,7 +172,10 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
-func LevelOf(*trivetpb.Command) (level uint64, what string) {
+func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if what := evictionIn(c.GetOp()); what != "" {
+		return levelEviction, what
+	}
 	return MinLevel, "writes through this member"
 }
 

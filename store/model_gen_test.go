@@ -51,6 +51,7 @@ func genOp(t *rapid.T, m *model, txns int) *trivetpb.Op {
 			put.TtlMs = genTTL.Draw(t, "ttl")
 		}
 		put.Key, put.Value, put.Prev, put.Precondition = key, []byte(genValue.Draw(t, "value")), rapid.Bool().Draw(t, "prev"), genPrecondition(t, revision)
+		put.Evictable = rapid.IntRange(0, 9).Draw(t, "evictable") < 1+5*int(bit(m.settings.Level >= levelEviction))
 		switch rapid.IntRange(0, 9).Draw(t, "keep") {
 		case 0:
 			put.KeepValue, put.Value = true, nil
@@ -204,7 +205,7 @@ func genPlain(t *rapid.T, m *model) *trivetpb.Command {
 			c.GetMarker().Settings = &trivetpb.Settings{
 				HistoryMs:        uint64(rapid.SampledFrom([]int{1, 300, 2000, 1e9}).Draw(t, "ms")),
 				HistoryRevisions: uint64(rapid.SampledFrom([]int{1, 3, 10, 1e9}).Draw(t, "revisions")),
-				QuotaBytes:       uint64(rapid.SampledFrom([]int{0, 0, 0, 400, 700}).Draw(t, "quota")),
+				QuotaBytes:       uint64(rapid.SampledFrom([]int{0, 0, 0, 400, 700, 1200}).Draw(t, "quota")),
 				Level:            rapid.SampledFrom([]uint64{0, 0, 1, Level}).Draw(t, "level"),
 			}
 		}

@@ -446,6 +446,9 @@ func (m *model) expire() {
 
 // nextDeadline returns the expected result of NextDeadline, or MaxUint64 for none.
 func (m *model) nextDeadline() uint64 {
+	if m.excess() > 0 {
+		return 0
+	}
 	next := uint64(math.MaxUint64)
 	if all := m.dues(); len(all) > 0 {
 		next = all[0].deadline

@@ -39,7 +39,8 @@ func TestStoreMatchesTheModelUnderRandomOperations(t *testing.T) {
 			}
 		}()
 		if rapid.Bool().Draw(t, "newest level") {
-			settings := settingsEntry(&trivetpb.Settings{HistoryMs: defaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions, Level: Level})
+			settings := settingsEntry(&trivetpb.Settings{HistoryMs: defaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions, Level: Level,
+				QuotaBytes: rapid.SampledFrom([]uint64{0, 700, 1200}).Draw(t, "quota")})
 			mc.applyEntry(t, settings)
 		}
 		t.Repeat(map[string]func(*rapid.T){
@@ -198,6 +199,7 @@ func (mc *machine) check(t *rapid.T) {
 		require.Equal(t, []uint64{m.index, m.revision}, []uint64{s.Index(), s.Revision()})
 		require.Equal(t, m.settings, st.Settings)
 		require.Equal(t, []uint64{uint64(len(m.present())), bytesOf(m.present())}, []uint64{st.Keys, st.Bytes})
+		require.Equal(t, evictableBytesOf(m.present()), st.EvictableBytes)
 		require.Equal(t, m.revision-m.compact, st.HistoryRevisions)
 		mc.checkRest(t, s)
 		for _, k := range []string{"a", "a\x00", "ab", "b", "c", "c\xff", "\xff", "\xff\xff", "none"} {
@@ -380,13 +382,14 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	require.Equal(t, obsolete, st.history.obsolete)
 	requireRestSound(t, st)
 	requireDerivedSound(t, st)
+	requireEvictablesSound(t, st)
 }
 
 // recomputedHash computes the state hash only from what readers can see.
 func recomputedHash(v *View, st Stats) uint64 {
 	var sum uint64
 	for i := range v.Range(nil, RangeOptions{}) {
-		ver := keyindex.NewVersion(nil, i.ModRevision, 0, keyindex.Numbers{Create: i.CreateRevision, Number: i.Version, Lease: i.Lease}, i.Value)
+		ver := keyindex.NewVersion(nil, i.ModRevision, 0, keyindex.Numbers{Create: i.CreateRevision, Number: i.Version, Lease: i.Lease, Evictable: i.Evictable}, i.Value)
 		sum += itemHash(i.Key, ver)
 	}
 	return stateHash(sum, recomputedRest(v), st)

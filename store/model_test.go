@@ -78,12 +78,15 @@ func (m *model) execute(c *trivetpb.Command) *trivetpb.Result {
 	switch {
 	case c.GetExpire() != nil:
 		m.expire()
+		m.evictExcess()
 		return &trivetpb.Result{}
 	case c.GetRestoreCommit() != nil:
 		return m.restoreCommit(c.GetRestoreCommit())
 	case c.GetMarker() != nil:
 		m.marker(c.GetMarker())
 		return &trivetpb.Result{}
+	case m.settings.Level < levelEviction && modelMarks(c.GetOp()):
+		return fail(trivetpb.Code_BAD_REQUEST)
 	case m.settings.Level < levelEtcd && (c.GetCompact() != nil || c.GetLeaseGrant().GetId() != 0 || modelNeedsEtcd(c.GetOp())):
 		if t := c.GetOp().GetTxn(); t != nil { // the branches are looked at one after the other
 			first := &trivetpb.TxnOp{If: t.If, Then: t.Then}
@@ -111,8 +114,7 @@ func (m *model) execute(c *trivetpb.Command) *trivetpb.Result {
 	} else {
 		r = work.plain(c)
 	}
-	after, before := bytesOf(work.state), bytesOf(m.present())
-	if q := m.settings.QuotaBytes; r.Problem == nil && q > 0 && after > q && after > before {
+	if r.Problem == nil && !m.fit(work.state) {
 		r = fail(trivetpb.Code_QUOTA_EXCEEDED)
 	}
 	if r.Problem != nil {
@@ -167,9 +169,9 @@ type modelWork struct {
 	rest     *modelRest
 }
 
-func (w *modelWork) put(key string, value []byte, lease uint64) {
+func (w *modelWork) put(key string, value []byte, lease uint64, evictable bool) {
 	old, ok := w.state[key]
-	item := Item{Key: key, Value: value, CreateRevision: w.revision + 1, ModRevision: w.revision + 1, Version: 1, Lease: lease}
+	item := Item{Key: key, Value: value, CreateRevision: w.revision + 1, ModRevision: w.revision + 1, Version: 1, Lease: lease, Evictable: evictable}
 	if ok {
 		item.CreateRevision, item.Version = old.CreateRevision, old.Version+1
 	}
@@ -258,7 +260,7 @@ func (w *modelWork) simple(op *trivetpb.Op) *trivetpb.Result {
 		if ok && op.Put.Prev {
 			out.Prev = old.Proto()
 		}
-		w.put(key, value, lease)
+		w.put(key, value, lease, op.Put.Evictable)
 		out.Version, out.Created = w.state[key].Version, w.state[key].Version == 1
 		return &trivetpb.Result{Result: &trivetpb.Result_Put{Put: out}}
 	case *trivetpb.Op_Delete:
@@ -303,7 +305,7 @@ func (w *modelWork) simple(op *trivetpb.Op) *trivetpb.Result {
 		if d := op.Add.Delta; (d > 0 && n > math.MaxInt64-d) || (d < 0 && n < math.MinInt64-d) {
 			return fail(trivetpb.Code_OVERFLOW)
 		}
-		w.put(key, []byte(strconv.FormatInt(n+op.Add.Delta, 10)), w.state[key].Lease)
+		w.put(key, []byte(strconv.FormatInt(n+op.Add.Delta, 10)), w.state[key].Lease, w.state[key].Evictable)
 		return &trivetpb.Result{Result: &trivetpb.Result_Add{Add: &trivetpb.AddResult{Value: n + op.Add.Delta}}}
 	case *trivetpb.Op_Txn:
 		if anyClash(op.Txn) {

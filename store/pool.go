@@ -284,7 +284,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxTotalPartitions)
 	}
 	// Unowned partitions have no keys yet. Check their space now, because writing those keys later cannot fail.
-	if quota := a.quota(a.totals); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
+	if quota := a.quota(a.totals); quota != 0 && a.unevictable()+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
 		return a.deferIfStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota))
 	}
 	if key := a.conflictingKey(c.Name); key != "" {

@@ -26,6 +26,8 @@ type PrefixQuota struct {
 	Prefix string
 	// UsedBytes counts keys, values and itemOverheadBytes for each. It can exceed LimitBytes.
 	LimitBytes, UsedBytes uint64
+	// EvictableBytes is the part of UsedBytes that evictable keys hold, without their index entries.
+	EvictableBytes uint64
 	// Indexes says that UsedBytes also counts the keys' index entries.
 	Indexes bool
 	// uncounted is the first key that UsedBytes does not include yet, or empty if it includes all.
@@ -51,6 +53,7 @@ func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
 	for i := range all {
 		if q := &all[i]; q.counts(key) {
 			q.UsedBytes += liveBytes(key, to) - liveBytes(key, from)
+			q.EvictableBytes += evictableBytes(key, to) - evictableBytes(key, from)
 		}
 	}
 }
@@ -66,9 +69,12 @@ func (all prefixQuotas) chargeEntries(x *index, key string, bytes uint64) {
 	}
 }
 
-// entriesExceed reports whether a quota that counts the key's index entries is exceeded.
+// entriesExceed reports whether a quota that counts the key's index entries is exceeded, even without its
+// evictable keys.
 func (all prefixQuotas) entriesExceed(key string) bool {
-	return slices.ContainsFunc(all, func(q PrefixQuota) bool { return q.Indexes && q.counts(key) && q.UsedBytes > q.LimitBytes })
+	return slices.ContainsFunc(all, func(q PrefixQuota) bool {
+		return q.Indexes && q.counts(key) && q.UsedBytes-q.EvictableBytes > q.LimitBytes
+	})
 }
 
 func liveBytes(key string, v *keyindex.Version) uint64 {
@@ -124,6 +130,7 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{})
 		a.startQuota(&a.quotas[i], c)
 	}
+	a.recountShared()
 	return nil
 }
 
@@ -164,6 +171,7 @@ func (a *applier) countUntil(q *PrefixQuota, work uint64) {
 			a.budget.charge(1)
 			a.meter(3) // reading the version misses the CPU cache
 			q.UsedBytes += itemBytes(c.Key(), v)
+			q.EvictableBytes += evictableBytes(c.Key(), v)
 			if q.Indexes {
 				a.countEntries(q, c)
 			}
@@ -189,7 +197,7 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 // nil. It exempts the operations that workers need to empty a queue (see storesUnder and relievesQueue).
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	for i := range a.quotas {
-		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.grew(*q) {
+		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0 {
 			return q
 		}
 	}
@@ -236,8 +244,8 @@ func overlapsQueue(name []byte, prefix string) bool {
 	return strings.HasPrefix(queue, prefix) || strings.HasPrefix(prefix, queue)
 }
 
-// grew reports whether the current command has added bytes under the quota's prefix.
-func (a *applier) grew(q PrefixQuota) bool {
+// growth returns the bytes that the current command has added under the quota's prefix.
+func (a *applier) growth(q PrefixQuota) uint64 {
 	var added, removed uint64
 	for i := a.mark; i < a.history.changes.n; i++ {
 		if c := a.history.changes.at(i); strings.HasPrefix(c.chain.Key(), q.Prefix) {
@@ -251,7 +259,7 @@ func (a *applier) grew(q PrefixQuota) bool {
 			removed += c.index.entryBytes(key, c.old)
 		}
 	}
-	return added > removed
+	return beyond(added, removed)
 }
 
 // writeQuotas writes the quotas. They precede the keys, so that a reader can verify them in one pass.
@@ -269,7 +277,7 @@ func (in *nonKeyReader) addQuota(m *trivetpb.SnapshotQuota) string {
 	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < levelMeter {
 		return "a quota has an unknown field"
 	}
-	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, m.Indexes, string(m.Uncounted)}
+	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, 0, m.Indexes, string(m.Uncounted)}
 	switch n := len(st.quotas); {
 	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
 		return "a quota is invalid"

@@ -34,7 +34,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	if op.KeepLease {
 		lease = c.Newest().Lease()
 	}
-	v := a.write(key, c, value, lease)
+	v := a.writeMarked(key, c, value, lease, op.Evictable)
 	out := a.memory.puts.next(a.left)
 	out.put.Version = v.Number()
 	out.put.Created = out.put.Version == 1

@@ -269,8 +269,10 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 // quota, because the attempt counts of a full queue alone exceed the quota. The whole store may use 90% of its quota.
 func (a *applier) roomForError(j job) bool {
 	key, quota := keyString(j.appendKey(nil, partError)), a.quota(a.totals)
-	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }
-	return (quota == 0 || a.charged(a.totals) <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
+	full := func(q PrefixQuota) bool {
+		return (q.UsedBytes-q.EvictableBytes)/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix)
+	}
+	return (quota == 0 || a.unevictable() <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
 }
 
 // retry clears the attempts and the error of a dead or delayed job, and makes the job ready unless its group

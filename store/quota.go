@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"slices"
 
 	"trivet/internal/trivetpb"
@@ -74,15 +75,27 @@ func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowan
 
 // overQuotas checks the quotas of the prefixes and of the store. A transaction may fit only once the index
 // entries of the keys that it deleted are removed. They are removed in doubling steps until it fits, so the
-// time is proportional to what the transaction adds.
+// time is proportional to what the transaction adds. After that, evictable keys give way (evict.go).
 func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
-	for work := uint64(defaultEagerWork); ; work *= 2 {
-		if q := a.exceededPrefixQuota(op); q != nil {
-			if !q.Indexes || !a.unindexErasedUnder(q.Prefix, work) {
-				return a.overPrefixQuota(q)
-			}
-		} else if p := a.overQuota(op); p == nil || !a.unindexErasedUnder("", work) {
+	if a.totals.evictables > 0 {
+		if p := a.fitShare(); p != nil {
 			return p
+		}
+	}
+	for work := uint64(defaultEagerWork); ; work = min(2*work, never/2) {
+		if q := a.exceededPrefixQuota(op); q != nil {
+			if q.Indexes && a.unindexErasedUnder(q.Prefix, work) {
+				continue
+			}
+			if evicted, deferral := a.evictForPrefix(q); !evicted {
+				return cmp.Or(deferral, a.overPrefixQuota(q))
+			}
+		} else if p := a.overQuota(op); p == nil {
+			return nil
+		} else if !a.unindexErasedUnder("", work) {
+			if evicted, deferral := a.evictForStore(); !evicted {
+				return cmp.Or(deferral, p)
+			}
 		}
 	}
 }

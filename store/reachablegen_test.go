@@ -96,6 +96,12 @@ func (g *explorer) put() *trivetpb.Op {
 	if put := op.GetPut(); g.oneIn(5) {
 		put.KeepValue, put.Value, put.Prev = true, nil, true
 	}
+	if put := op.GetPut(); g.s.Level() >= levelEviction && g.oneIn(3) {
+		put.Evictable = true
+		if !g.oneIn(10) {
+			put.Key = fmt.Append(nil, oneOf(g.Rand, "a/", "b/"), g.IntN(20))
+		}
+	}
 	return op
 }
 

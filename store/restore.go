@@ -122,6 +122,8 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 		st.table.Expect(last)
 		if !last.Newest().Live() {
 			st.tombstones.addLast(last.Key())
+		} else if last.Newest().Evictable() {
+			st.addEvictable(last, last.Newest())
 		}
 	}
 	err = in.readAll(func(c *keyindex.Chain, v *keyindex.Version) {
@@ -149,6 +151,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	st.compactRevision, st.settings = in.header.CompactRevision, in.settings
 	in.loadIndexes(st)
 	st.loadQueues()
+	st.recountShared()
 	st.loadDatedKeys()
 	return st, nil
 }

@@ -442,6 +442,9 @@ func (in *nonKeyReader) finishNonKeyRecords() error {
 	if err := in.verifyIndexes(); err != nil {
 		return err
 	}
+	for i, q := range in.foundQuotas {
+		in.rest.quotas[i].EvictableBytes = q.EvictableBytes // not stored
+	}
 	if !slices.Equal(in.foundQuotas, in.rest.quotas) {
 		return corruptf("the usage of a prefix does not match its keys")
 	}

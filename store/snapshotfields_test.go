@@ -29,6 +29,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"table":      "the chains of tree, by hash",
 			"tombstones": "keys whose head is a tombstone",
 			"totals":     "sums over what the records hold",
+			"evictables": "the keys that are marked",
 			"keys":       "keyed, by idempotency key",
 			"dues":       "the deadlines of leases, waits and sessions",
 			"shares":     "sums by owner", "nodeSessions": "counts sessions",
@@ -70,13 +71,13 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"withPrev": "a Version, and the one before in the file",
 			"hash":     "of the item",
 		}},
-		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
+		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease Evictable", nil},
 		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "cached": "as entries", "quotaBytes": "as entries", "frozen": "a copy"}},
 		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "defaults": "spec", "each": "spec", "digest": "spec"}},
 		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
 		{reflect.TypeFor[indexTotals](), "recordedTotals", map[string]string{"documents": "the entries", "packedBytes": "the entries"}},
 		{reflect.TypeFor[recordedTotals](), "count skipped bytes checksum", nil},
-		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes Indexes uncounted", nil},
+		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes Indexes uncounted", map[string]string{"EvictableBytes": "a sum over the keys"}},
 		{reflect.TypeFor[staleDocument](), "chain version", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
@@ -134,7 +135,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
+	for _, s := range []*Store{fullStore(t), fullLevel12(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
 		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), withStrictIndex(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)

@@ -28,6 +28,9 @@ func (e *Event) Deleted() bool { return !e.v.Live() }
 // Expired reports whether the key was deleted because its lease expired.
 func (e *Event) Expired() bool { return e.Deleted() && e.v.Expired() }
 
+// Evicted reports whether the key was deleted to make room.
+func (e *Event) Evicted() bool { return e.v.Evicted() }
+
 // revision returns the revision of the change.
 func (e *Event) revision() uint64 { return e.v.Mod }
 

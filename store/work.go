@@ -104,6 +104,8 @@ func (s *Store) Work() uint64 { return s.work }
 type WorkStats struct {
 	// Work is the total work of all entries, and MaxEntryWork the largest work of a single entry.
 	Work, MaxEntryWork uint64
+	// Evictions counts the evicted keys.
+	Evictions uint64
 }
 
 // WorkStats returns the work so far. It briefly takes the read lock.

@@ -20,6 +20,7 @@ type Status struct {
 	CompactRevision uint64      `json:"compact_revision"`
 	Keys            uint64      `json:"keys"`
 	Bytes           uint64      `json:"bytes"`
+	EvictableBytes  uint64      `json:"evictable_bytes,omitempty"`
 	QuotaBytes      uint64      `json:"quota_bytes"`
 	ReservedBytes   uint64      `json:"reserved_bytes"`
 	Watchers        uint64      `json:"watchers"`

@@ -33,9 +33,9 @@ var layers = map[string]layer{
 	"jsondoc": {dirs: []string{"internal/jsondoc"}, never: append([]string{"encoding/json", "unicode"}, impure...)},
 	"shared":  {dirs: []string{"internal"}, uses: []string{"schema", "jsondoc"}, never: server},
 	// The shape of a treap is random, but no result depends on it.
-	"datetree": {dirs: []string{"store/internal/datetree"}, never: []string{"net", "os", "time"}},
-	"store":    {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "datetree"}, never: impure},
-	"client":   {dirs: []string{"client"}, uses: []string{"schema", "jsondoc", "shared"}, never: server},
+	"treaps": {dirs: []string{"store/internal/datetree", "store/internal/agetree"}, uses: []string{"store"}, never: []string{"net", "os", "time"}},
+	"store":  {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "treaps"}, never: impure},
+	"client": {dirs: []string{"client"}, uses: []string{"schema", "jsondoc", "shared"}, never: server},
 
 	// Storage, transport and batching know nothing of the state machine.
 	"replication": {dirs: []string{"raftnode/internal"}, uses: []string{"schema", "shared"}, never: []string{"net/http"}},

@@ -40,10 +40,10 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	return resp, nil
 }
 
-// full reports whether the store has reached its quota.
+// full reports whether the store has reached its quota, and eviction cannot make room.
 func (s *Server) full() bool {
 	data := s.node.Store().Stats()
-	return data.Quota() != 0 && data.Bytes-data.RetryBytes >= data.Quota()
+	return data.Quota() != 0 && data.Bytes >= data.Quota()+data.RetryBytes+data.EvictableBytes
 }
 
 // Alarm reports NOSPACE while the store is at its quota. The alarm clears automatically, so disarming it has no

@@ -20,6 +20,9 @@ func (w *Writer) Quotas(quotas []store.PrefixQuota) {
 	w.appendArray(len(quotas), func(b []byte, i int) []byte {
 		q := quotas[i]
 		b = AppendNumber(appendQuotaLimit(b, q.Prefix, q.LimitBytes), `,"used_bytes":`, q.UsedBytes)
+		if q.EvictableBytes > 0 {
+			b = AppendNumber(b, `,"evictable_bytes":`, q.EvictableBytes)
+		}
 		b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
 		return append(strconv.AppendBool(append(b, `,"counting":`...), q.Counting()), '}')
 	})

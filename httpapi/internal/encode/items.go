@@ -10,7 +10,7 @@ import (
 // appendItem appends an item of the store as JSON. With noValues, it has the value's size instead.
 func appendItem(b []byte, it store.Item, form ValueForm) []byte {
 	b = append(b, '{')
-	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, it.Evictable, form)
 	if form == noValues {
 		b = AppendNumber(b, `,"size":`, uint64(len(it.Value)))
 	}
@@ -37,23 +37,27 @@ func (w *Writer) appendProtoItem(before string, it *trivetpb.Item, form ValueFor
 
 func (w *Writer) appendProtoItemFields(it *trivetpb.Item, form ValueForm) {
 	if roomFor(w, it.Key, it.Value, form) {
-		w.Buf.B = appendItemFields(w.Buf.B, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+		w.Buf.B = appendItemFields(w.Buf.B, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, it.Evictable, form)
 	}
 }
 
-func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, form ValueForm) []byte {
+func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, evictable bool, form ValueForm) []byte {
 	b = strictjson.AppendBytes(b, "key", key)
 	if form != noValues {
 		b = appendValue(append(b, ','), value, form)
 	}
-	return appendItemNumbers(b, create, mod, version, lease)
+	return appendItemNumbers(b, create, mod, version, lease, evictable)
 }
 
-func appendItemNumbers(b []byte, create, mod, version, lease uint64) []byte {
+func appendItemNumbers(b []byte, create, mod, version, lease uint64, evictable bool) []byte {
 	b = AppendNumber(b, `,"create_revision":`, create)
 	b = AppendNumber(b, `,"mod_revision":`, mod)
 	b = AppendNumber(b, `,"version":`, version)
-	return AppendNumber(b, `,"lease":`, lease)
+	b = AppendNumber(b, `,"lease":`, lease)
+	if evictable {
+		b = append(b, `,"evictable":true`...)
+	}
+	return b
 }
 
 // Item writes an item and a line break.

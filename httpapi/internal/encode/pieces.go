@@ -68,7 +68,7 @@ func streamItemFields(b []byte, it *store.Item, form ValueForm, out Spiller) []b
 	default:
 		b = append(appendPieces(append(b, `"value64":"`...), it.Value, out, base64.StdEncoding.AppendEncode), '"')
 	}
-	return appendItemNumbers(b, it.CreateRevision, it.ModRevision, it.Version, it.Lease)
+	return appendItemNumbers(b, it.CreateRevision, it.ModRevision, it.Version, it.Lease, it.Evictable)
 }
 
 // streamItemField is appendItemField in pieces.

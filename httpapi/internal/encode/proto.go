@@ -13,10 +13,10 @@ import (
 
 // The field numbers in trivet.proto.
 const (
-	itemKey, itemValue, itemCreate, itemMod, itemVersion, itemLease = 1, 2, 3, 4, 5, 6
+	itemKey, itemValue, itemCreate, itemMod, itemVersion, itemLease, itemEvictable = 1, 2, 3, 4, 5, 6, 7
 
 	frameType, frameRevision, frameEvents, frameItems, frameProblem = 1, 2, 3, 4, 5
-	eventItem, eventDeleted, eventExpired, eventPrev                = 1, 2, 3, 4
+	eventItem, eventDeleted, eventExpired, eventPrev, eventEvicted  = 1, 2, 3, 4, 5
 
 	pageRevision, pageItems, pageCount, pageNext, pagePrefixes = 1, 2, 3, 4, 5
 
@@ -28,6 +28,9 @@ const (
 func sizeItem(it *store.Item, keysOnly bool) int {
 	n := protoout.SizeContent(len(it.Key)) + protoout.SizeUint(it.CreateRevision) + protoout.SizeUint(it.ModRevision) +
 		protoout.SizeUint(it.Version) + protoout.SizeUint(it.Lease)
+	if it.Evictable {
+		n += 2
+	}
 	if !keysOnly {
 		n += protoout.SizeContent(len(it.Value))
 	}
@@ -48,7 +51,7 @@ func appendProtoItemNumbers(b []byte, it *store.Item) []byte {
 	b = protoout.Uint(b, itemCreate, it.CreateRevision)
 	b = protoout.Uint(b, itemMod, it.ModRevision)
 	b = protoout.Uint(b, itemVersion, it.Version)
-	return protoout.Uint(b, itemLease, it.Lease)
+	return protoout.Bool(protoout.Uint(b, itemLease, it.Lease), itemEvictable, it.Evictable)
 }
 
 // lengthRoom is the size of a length that is written before it is known. It is a varint padded with
@@ -88,7 +91,7 @@ func sizeEvent(e *store.Event, prev bool) int {
 	if e.Deleted() {
 		n += 2
 	}
-	if e.Expired() {
+	if e.Expired() || e.Evicted() {
 		n += 2
 	}
 	if prev {
@@ -124,6 +127,7 @@ func appendProtoChange(b []byte, frame *store.Frame, prev bool, out Spiller) []b
 				b = streamItemField(b, eventPrev, &before, out)
 			}
 		}
+		b = protoout.Bool(b, eventEvicted, e.Evicted())
 	}
 	return b
 }

@@ -209,9 +209,12 @@ func appendEvent(b []byte, e *store.Event, prev bool, form ValueForm, out Spille
 	if e.Deleted() {
 		b = streamKey(append(b, `{"type":"delete",`...), it.Key)
 		b = AppendNumber(b, `,"mod_revision":`, it.ModRevision)
-		if e.Expired() {
+		switch {
+		case e.Expired():
 			b = append(b, `,"reason":"expired"`...)
-		} else {
+		case e.Evicted():
+			b = append(b, `,"reason":"evicted"`...)
+		default:
 			b = append(b, `,"reason":"delete"`...)
 		}
 	} else {

@@ -69,6 +69,7 @@ type metric struct {
 type sample struct {
 	raftnode.Stats
 	state    store.Stats
+	work     store.WorkStats
 	watchers int
 	uptime   float64
 	api      APIState
@@ -112,6 +113,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	s := &sample{
 		Stats:    node.Stats(),
 		state:    node.Store().Stats(),
+		work:     node.Store().WorkStats(),
 		watchers: node.Store().Watchers(),
 		uptime:   node.Status().Uptime.Seconds(),
 		api:      c.sources.API(),

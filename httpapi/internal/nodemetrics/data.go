@@ -138,6 +138,7 @@ func (c *Collector) defineQuotas() {
 			}
 		}, "prefix")
 	}
+	perQuota("trivet_prefix_evictable_bytes", "Size of the evictable keys under a prefix that has a quota.", func(q store.PrefixQuota) uint64 { return q.EvictableBytes })
 	perQuota("trivet_prefix_bytes", "Size of the keys under a prefix that has a quota, with their index entries if it counts them.", func(q store.PrefixQuota) uint64 { return q.UsedBytes })
 	perQuota("trivet_prefix_quota_bytes", "Maximum size of the keys under the prefix.", func(q store.PrefixQuota) uint64 { return q.LimitBytes })
 }

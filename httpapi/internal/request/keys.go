@@ -32,6 +32,9 @@ func Put(put *trivetpb.PutOp, q *Query, h http.Header) (p *trivetpb.Problem) {
 	if put.ExpiresAtMs != 0 && (put.KeepLease || q.Has("lease", "ttl")) {
 		return Invalid("expires_at cannot be used with lease, ttl or keep_lease")
 	}
+	if put.Evictable, p = q.Bool("evictable"); p != nil {
+		return p
+	}
 	if put.Prev, p = q.Bool("prev"); p != nil {
 		return p
 	}

@@ -52,7 +52,7 @@ func (v *Version) Copy() *Version {
 	if v.Flags&IsOutOfLine != 0 {
 		value = bytes.Clone(value)
 	}
-	moved := NewVersion(nil, v.Mod, v.Sub, Numbers{v.Create(), v.Number(), v.Lease()}, value)
+	moved := NewVersion(nil, v.Mod, v.Sub, Numbers{v.Create(), v.Number(), v.Lease(), v.Evictable()}, value)
 	moved.KeepHash(v.KeptHash())
 	return moved
 }

@@ -130,8 +130,8 @@ func TestTableKeepsKeysWithCollidingHashesSeparate(t *testing.T) {
 	s.used++
 	require.Nil(t, table.Find("a"))
 	a := NewChain("a")
-	a.Head.Store(NewTombstone(nil, 1, 0, false))
-	other.Head.Store(NewTombstone(nil, 1, 0, false))
+	a.Head.Store(NewTombstone(nil, 1, 0, Deleted))
+	other.Head.Store(NewTombstone(nil, 1, 0, Deleted))
 	table.Add(a)
 	require.Same(t, a, table.Find("a"))
 	table.Remove(a)

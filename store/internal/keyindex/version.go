@@ -60,6 +60,18 @@ const (
 	isLinked
 	hasLease
 	IsOutOfLine
+	isEvictable
+	isEvicted // the tombstone was written to make room
+)
+
+// Reason is why a tombstone was written.
+type Reason uint32
+
+// The reasons for a deletion.
+const (
+	Deleted Reason = 0
+	Expired Reason = isExpired
+	Evicted Reason = isEvicted
 )
 
 // OutOfLineVersion is a version whose value is too long for a record. It is always linked.
@@ -70,7 +82,10 @@ type OutOfLineVersion struct {
 }
 
 // Numbers holds the metadata that most live versions omit. Number is the item's Version.
-type Numbers struct{ Create, Number, Lease uint64 }
+type Numbers struct {
+	Create, Number, Lease uint64
+	Evictable             bool
+}
 
 const (
 	versionBytes = int(unsafe.Sizeof(Version{}))
@@ -91,6 +106,9 @@ func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) 
 	}
 	if n.Lease != 0 {
 		head.Flags |= hasLease
+	}
+	if n.Evictable {
+		head.Flags |= isEvictable
 	}
 	size := head.valueOffset() + len(value)
 	if size > MaxRecord {
@@ -113,17 +131,17 @@ func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) 
 // is valid until the next call.
 func (a *OutOfLineVersion) Set(mod uint64, sub uint32, n Numbers, value []byte) *Version {
 	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value)) | isLinked | hasLease | IsOutOfLine}
+	if n.Evictable {
+		head.Flags |= isEvictable
+	}
 	*a = OutOfLineVersion{linked{withPrev{head, nil}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}
 	return &a.Version
 }
 
 // NewTombstone returns a tombstone of revision mod that follows prev.
-func NewTombstone(prev *Version, mod uint64, sub uint32, hasExpired bool) *Version {
+func NewTombstone(prev *Version, mod uint64, sub uint32, reason Reason) *Version {
 	v := (*withPrev)(NewUnscanned(int(unsafe.Sizeof(withPrev{}))))
-	v.Mod, v.Sub, v.Flags, v.prev = mod, sub, isTombstone, prev
-	if hasExpired {
-		v.Flags |= isExpired
-	}
+	v.Mod, v.Sub, v.Flags, v.prev = mod, sub, isTombstone|uint32(reason), prev
 	return &v.Version
 }
 
@@ -186,6 +204,12 @@ func (v *Version) Live() bool { return v != nil && v.Flags&isTombstone == 0 }
 // Expired reports whether v is a tombstone written because the key's lease expired.
 func (v *Version) Expired() bool { return v != nil && v.Flags&isExpired != 0 }
 
+// Evicted reports whether v is a tombstone written to make room.
+func (v *Version) Evicted() bool { return v != nil && v.Flags&isEvicted != 0 }
+
+// Evictable reports whether v is live and may be evicted.
+func (v *Version) Evictable() bool { return v != nil && v.Flags&isEvictable != 0 }
+
 // Create returns the revision that created the key; 0 for a tombstone.
 func (v *Version) Create() uint64 {
 	switch {
@@ -234,4 +258,5 @@ func (v *Version) Bytes() []byte {
 func (v *Version) Fill(m *trivetpb.Item, key string) {
 	m.Key, m.Value = unsafe.Slice(unsafe.StringData(key), len(key)), v.Bytes()
 	m.CreateRevision, m.ModRevision, m.Version, m.Lease = v.Create(), v.Mod, v.Number(), v.Lease()
+	m.Evictable = v.Evictable()
 }

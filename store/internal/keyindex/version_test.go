@@ -29,9 +29,10 @@ func TestVersionRoundTrip(t *testing.T) {
 		lengths = append(lengths, at)
 	}
 	all := []Numbers{
-		{mod, 1, 0}, {mod, 1, 7}, {mod, 2, 0}, {2, 1, 0}, {2, 9, 0}, {2, 9, math.MaxUint64}, {2, math.MaxUint64, 1},
+		{mod, 1, 0, false}, {mod, 1, 0, true}, {mod, 1, 7, false}, {mod, 2, 0, false}, {2, 1, 0, false}, {2, 9, 0, false},
+		{2, 9, math.MaxUint64, true}, {2, math.MaxUint64, 1, false},
 	}
-	before := NewTombstone(nil, 1, 0, false)
+	before := NewTombstone(nil, 1, 0, Deleted)
 	defer runtime.KeepAlive(before)
 	for _, length := range lengths {
 		value := bytes.Repeat([]byte{0xa5}, length)
@@ -41,7 +42,7 @@ func TestVersionRoundTrip(t *testing.T) {
 			v.KeepHash(math.MaxUint64) // its neighbours do not change
 			require.Same(t, prev, v.Prev(), name)
 			v.ClearPrev()
-			require.Equal(t, &trivetpb.Item{Key: []byte("k"), Value: value, CreateRevision: n.Create, ModRevision: mod, Version: n.Number, Lease: n.Lease}, filled(v, "k"), name)
+			require.Equal(t, &trivetpb.Item{Key: []byte("k"), Value: value, CreateRevision: n.Create, ModRevision: mod, Version: n.Number, Lease: n.Lease, Evictable: n.Evictable}, filled(v, "k"), name)
 			require.Equal(t, length, v.ValueLen(), name)
 			require.Equal(t, length, cap(v.Bytes()), name)
 			require.True(t, v.Live() && !v.Expired(), name)
@@ -49,10 +50,11 @@ func TestVersionRoundTrip(t *testing.T) {
 			require.Nil(t, v.Prev(), name)
 		}
 	}
-	for _, expired := range []bool{false, true} {
-		v := NewTombstone(nil, mod, 3, expired)
+	for _, reason := range []Reason{Deleted, Expired, Evicted} {
+		v := NewTombstone(nil, mod, 3, reason)
 		require.False(t, v.Live())
-		require.Equal(t, expired, v.Expired())
+		require.Equal(t, reason == Expired, v.Expired())
+		require.Equal(t, reason == Evicted, v.Evicted())
 		require.Equal(t, &trivetpb.Item{Key: []byte("k"), Value: []byte{}, ModRevision: mod}, filled(v, "k"))
 	}
 	require.False(t, (*Version)(nil).Live() || (*Version)(nil).Expired())
@@ -111,10 +113,10 @@ func TestRecordsAreZeroedAndGCScansAtMostTheirFirstWord(t *testing.T) {
 // The previous version stays alive only while something else references it.
 func TestGCDoesNotScanVersions(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
-		prev := NewVersion(nil, 6, 0, Numbers{6, 1, 0}, []byte("v"))
-		v := NewVersion(prev, 7, 0, Numbers{6, 2, 0}, []byte("v"))
+		prev := NewVersion(nil, 6, 0, Numbers{Create: 6, Number: 1}, []byte("v"))
+		v := NewVersion(prev, 7, 0, Numbers{Create: 6, Number: 2}, []byte("v"))
 		if deleted {
-			v = NewTombstone(prev, 7, 0, false)
+			v = NewTombstone(prev, 7, 0, Deleted)
 		}
 		behind := weak.Make(prev)
 		runtime.GC()

@@ -1,0 +1,39 @@
+package httpapi
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/store"
+)
+
+func TestResponsesShowTheMarkAndTheEviction(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	require.Equal(t, 200, d.do("PUT", "/v1/quotas?prefix=c/", `{"limit_bytes":300}`, "Content-Type: application/json").status)
+	w := d.watch("prefix=c/")
+	w.next()
+	require.Equal(t, 201, d.do("PUT", "/v1/kv/c/a?evictable=true", "1").status)
+	require.Contains(t, w.next().line, `"evictable":true`)
+	require.Equal(t, "true", d.do("GET", "/v1/kv/c/a", "").header.Get("Trivet-Evictable"))
+	require.Contains(t, d.do("GET", "/v1/kv/c/a", "", "Accept: application/json").body, `"evictable":true`)
+	require.Contains(t, d.do("GET", "/v1/kv?prefix=c/", "").body, `"evictable":true`)
+	require.Contains(t, d.do("POST", "/v1/batch", `{"ops":[{"op":"get","key":"c/a"}]}`, "Content-Type: application/json").body, `"evictable":true`)
+	require.Contains(t, d.do("GET", "/v1/quotas", "").body, `"evictable_bytes":132`)
+	require.Contains(t, d.do("GET", "/v1/status", "").body, `"evictable_bytes":132`)
+
+	txn := `{"then":[{"op":"put","key":"c/b","value":"","evictable":true},{"op":"put","key":"c/c","value":""}]}`
+	require.Equal(t, 200, d.do("POST", "/v1/txn", txn, "Content-Type: application/json").status)
+	frame := w.next()
+	require.Equal(t, 1, strings.Count(frame.line, `"evictable"`))
+	require.Equal(t, []string{"c/a", "evicted"}, []string{frame.Events[2].Key, frame.Events[2].Reason})
+	require.Empty(t, d.do("GET", "/v1/kv/c/c", "").header.Values("Trivet-Evictable"))
+	require.Contains(t, d.do("GET", "/metrics", "").body, "\ntrivet_evictions_total 1\n")
+}
+
+func TestTheMarkIsRefusedUntilAllMembersAreUpgraded(t *testing.T) {
+	d := openDoor(t, newSoloNodeAt(store.MinLevel+1), Config{})
+	require.Contains(t, d.do("PUT", "/v1/kv/a?evictable=true", "").body, `"code":"upgrading"`)
+	require.Equal(t, 201, d.do("PUT", "/v1/kv/a?evictable=false", "").status)
+}

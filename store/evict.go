@@ -1,0 +1,170 @@
+package store
+
+import (
+	"slices"
+
+	"trivet/internal/trivetpb"
+	"trivet/store/internal/agetree"
+	"trivet/store/internal/keyindex"
+)
+
+// Three limits evict keys: a prefix quota, the store's quota, and the share of the store's quota for the
+// evictable keys that are under no prefix quota.
+//
+// A key operation that exceeds a limit evicts in its own revision, so a refusal also undoes the evictions. It
+// evicts no more than it adds, which keeps its work in proportion to its size. Background work evicts any other
+// excess, such as after a quota was lowered.
+//
+// The victim is the oldest write of the size class that holds the most bytes (docs/design/eviction.md).
+//
+// The constants are part of the state machine and must never change.
+const (
+	// evictableShare is the inverse of the share.
+	evictableShare = 4
+	// evictableWork is for adding a key to the order or removing it, and rangeWork for searching one range of it.
+	evictableWork, rangeWork = 32, 8
+)
+
+var allKeys = []agetree.Range{{}}
+
+// shareLimit returns the limit of the evictable keys that are under no prefix quota.
+func (st *state) shareLimit() uint64 {
+	if quota := st.quota(st.totals); quota != 0 {
+		return quota / evictableShare
+	}
+	return never
+}
+
+// shareExcess returns by how much the share is exceeded.
+func (st *state) shareExcess() uint64 {
+	if st.evictables.shared.Bytes == 0 {
+		return 0
+	}
+	return beyond(st.chargeFor(st.evictables.shared), st.shareLimit())
+}
+
+// storeExcess returns by how much the store's quota is exceeded.
+func (st *state) storeExcess(t totals) uint64 {
+	if quota := st.quota(t); quota != 0 {
+		return beyond(st.charged(t), quota)
+	}
+	return 0
+}
+
+// fitShare evicts keys if the command has exceeded the share, and refuses the command if that is not enough.
+func (a *applier) fitShare() *trivetpb.Problem {
+	excess := a.shareExcess()
+	if excess == 0 {
+		return nil
+	}
+	var added, removed agetree.Size
+	for i := a.mark; i < a.history.changes.n; i++ {
+		c := a.history.changes.at(i)
+		if key := c.chain.Key(); !a.quotas.cover(key) {
+			if c.v.Evictable() {
+				added = added.Plus(evictableSize(key, c.v))
+			}
+			if c.v.Prev().Evictable() {
+				removed = removed.Plus(evictableSize(key, c.v.Prev()))
+			}
+		}
+	}
+	needed := min(excess, beyond(a.chargeFor(added), a.chargeFor(removed)))
+	if needed == 0 {
+		return nil
+	}
+	freed, p := a.evict(a.quotas.uncovered(), needed, true, never)
+	if p != nil || freed >= needed || a.shareExcess() == 0 {
+		return p
+	}
+	p = problemf(trivetpb.Code_QUOTA_EXCEEDED, "the write has %d bytes of evictable keys, which may hold %d, a quarter of the store's quota: give their prefix a quota with trivet quota set",
+		a.chargeFor(added), a.shareLimit())
+	p.Limit = a.shareLimit()
+	return p
+}
+
+// evictForPrefix makes room for a command that has exceeded a prefix quota, and reports whether it evicted any key.
+func (a *applier) evictForPrefix(q *PrefixQuota) (bool, *trivetpb.Problem) {
+	if a.totals.evictables == 0 {
+		return false, nil
+	}
+	freed, p := a.evict([]agetree.Range{q.keys()}, min(q.UsedBytes-q.LimitBytes, a.growth(*q)), false, never)
+	return freed > 0, p
+}
+
+// evictForStore is evictForPrefix for the store's quota.
+func (a *applier) evictForStore() (bool, *trivetpb.Problem) {
+	if a.totals.evictables == 0 {
+		return false, nil
+	}
+	now := a.totals
+	now.ttls -= a.endingOrphans()
+	freed, p := a.evict(allKeys, min(a.storeExcess(now), a.usage(now)-a.usage(a.before)), true, never)
+	return freed > 0, p
+}
+
+// hasExcess reports whether a limit is exceeded that eviction can help to meet.
+func (st *state) hasExcess() bool {
+	return st.totals.evictables > 0 && (st.shareExcess() > 0 || st.storeExcess(st.totals) > 0 || slices.ContainsFunc(st.quotas, PrefixQuota.hasExcess))
+}
+
+func (q PrefixQuota) hasExcess() bool { return q.UsedBytes > q.LimitBytes && q.EvictableBytes > 0 }
+
+// evictExcess is the background step that evicts for the first limit that is exceeded. The store's quota comes
+// last, because meeting the others may be enough.
+func (a *applier) evictExcess(until uint64) {
+	if i := slices.IndexFunc(a.quotas, PrefixQuota.hasExcess); i >= 0 {
+		q := &a.quotas[i]
+		_, _ = a.evict([]agetree.Range{q.keys()}, q.UsedBytes-q.LimitBytes, false, until)
+	} else if excess := a.shareExcess(); excess > 0 {
+		_, _ = a.evict(a.quotas.uncovered(), excess, true, until)
+	} else {
+		_, _ = a.evict(allKeys, a.storeExcess(a.totals), true, until)
+	}
+	a.commitChanges()
+}
+
+// evict evicts keys in the ranges until it has freed the needed bytes, the command's work has reached until, or
+// only keys that the command has written are left. ttls says whether the charge for their TTLs counts as freed.
+// It returns the freed bytes. Without a bound in until, it returns a deferral if the entry has no room for the work.
+func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until uint64) (uint64, *trivetpb.Problem) {
+	var held [sizeClasses]uint64
+	for class := range held {
+		for _, r := range ranges {
+			held[class] += a.evictables.classes[class].Size(r).Bytes
+		}
+	}
+	a.meter(uint64(len(ranges)) * rangeWork)
+	var evicted agetree.Size
+	for a.chargeFor(evicted) < needed && (a.budget.work < until || evicted.Bytes == 0) {
+		class := slices.Index(held[:], slices.Max(held[:]))
+		if held[class] == 0 {
+			break
+		}
+		c := a.oldestEvictable(class, ranges)
+		if c.Newest().Mod > a.revision { // a key changes at most once in a revision
+			held[class] = 0
+			continue
+		}
+		if until == never && a.budget.light && a.budget.work > lightWork {
+			return 0, trivetpb.NewDeferral()
+		}
+		size := evictableSize(c.Key(), c.Newest())
+		size.Leases *= bit(ttls)
+		evicted, held[class] = evicted.Plus(size), held[class]-size.Bytes
+		a.eraseFor(keyindex.Evicted, c, c.Newest())
+		a.evicted++
+	}
+	return a.chargeFor(evicted), nil
+}
+
+// oldestEvictable returns the oldest write of a class, which must have a key in the ranges.
+func (a *applier) oldestEvictable(class int, ranges []agetree.Range) (oldest *keyindex.Chain) {
+	a.meter(uint64(len(ranges)) * rangeWork)
+	for _, r := range ranges {
+		if c := a.evictables.classes[class].Oldest(r); c != nil && (oldest == nil || c.Newest().Mod < oldest.Newest().Mod) {
+			oldest = c
+		}
+	}
+	return oldest
+}
