@@ -43,6 +43,15 @@ func TestEveryKindOfPutCanMarkAKeyAndEveryReadShowsIt(t *testing.T) {
 			listed++
 		}
 		require.Equal(t, 3, listed)
+
+		counts := client.JSON[int](c, "counts/")
+		_, err = counts.Put(ctx, "a", 1, client.Evictable())
+		require.NoError(t, err)
+		_, err = counts.Update(ctx, "a", func(n *int, _ bool) error { *n++; return nil })
+		require.NoError(t, err)
+		doc, err := counts.Get(ctx, "a")
+		require.NoError(t, err)
+		require.True(t, doc.Item.Evictable)
 	})
 }
 

@@ -273,8 +273,8 @@ func KeepLease() LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.keepLease = true }}
 }
 
-// Evictable lets the cluster delete the key to make room, as a cache would. A later put without this option,
-// including that of an Update, makes the key ordinary again. Counters, patches and touches keep the mark.
+// Evictable lets the cluster delete the key to make room, as a cache would. A later put without this option makes
+// the key ordinary again. Counters, patches, touches and [View.Update] keep the mark.
 // Until all members are upgraded to a release that evicts, the write fails.
 func Evictable() LeaseOption {
 	return LeaseOption{func(p *params) { p.evictable = true }}

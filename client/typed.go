@@ -129,7 +129,7 @@ func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Do
 
 // Update atomically modifies a document and returns the stored result. It calls f with the current
 // value, or with the zero T if the document does not exist. The document keeps its lease and
-// remaining TTL. An error from f aborts the update. See [Client.Update] for the requirements on f
+// remaining TTL, and stays evictable if it was. An error from f aborts the update. See [Client.Update] for the requirements on f
 // and for other errors.
 //
 // Only what f changes is rewritten, so fields that T lacks and numbers that T would round are

@@ -57,8 +57,8 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	op := OpPut(t.v.prefix+key, text)
 	if at, written := t.tx.written[op.key]; written {
 		op.params = t.tx.ops[at].params // keeps the lease or TTL of the buffered write
-	} else if doc.Item.Lease != 0 {
-		op = OpPut(op.key, text, KeepLease())
+	} else if doc.Item.Lease != 0 || doc.Item.Evictable {
+		op.params = &params{keepLease: true, evictable: doc.Item.Evictable}
 	}
 	if err := t.tx.Do(op); err != nil {
 		return none, err
