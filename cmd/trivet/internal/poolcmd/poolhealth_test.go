@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // startService serves one connection at a time, and returns a poolRun without --health for it.
@@ -102,7 +105,7 @@ func TestAServiceThatHasNeverReactedToACheckIsNotHung(t *testing.T) {
 // The kernel's queues are real, so this test cannot use virtual time.
 func TestACheckBehindABacklogFailsAsBusyOnlyWhileTheBacklogAdvances(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("needs /proc/net/tcp")
+		t.Skip("needs Linux's socket diagnostics")
 	}
 	t.Parallel()
 	var hang, hung atomic.Bool
@@ -134,4 +137,55 @@ func TestACheckBehindABacklogFailsAsBusyOnlyWhileTheBacklogAdvances(t *testing.T
 	err := r.checkHealth(t.Context())
 	require.Error(t, err)
 	require.NotErrorIs(t, err, errBusy)
+}
+
+func TestACheckBehindAQueueInsideTheServiceFailsAsBusyOnlyWhileTheQueueAdvances(t *testing.T) {
+	longtest.Skip(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("needs Linux's socket diagnostics")
+	}
+	t.Parallel()
+	for _, connection := range []string{"keep-alive", "close"} {
+		t.Run(connection, func(t *testing.T) {
+			t.Parallel()
+			const backlog = 100
+			var queued atomic.Int64
+			turns := time.NewTicker(200 * time.Millisecond)
+			defer turns.Stop()
+			server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, req *http.Request) {
+				turn := turns.C
+				if queued.Add(1); req.URL.Path == "/healthz" {
+					turn = nil
+				}
+				select {
+				case <-turn:
+				case <-req.Context().Done():
+				}
+			}))
+			defer server.Close()
+			r := &poolRun{address: server.Listener.Addr().String(), health: "/healthz", healthTimeout: 2 * time.Second}
+			var callers []net.Conn
+			for range backlog {
+				conn, err := net.Dial("tcp", r.address)
+				require.NoError(t, err)
+				defer conn.Close()
+				_, err = io.WriteString(conn, "GET /report HTTP/1.1\r\nHost: a\r\nConnection: "+connection+"\r\n\r\n")
+				require.NoError(t, err)
+				callers = append(callers, conn)
+			}
+			require.Eventually(t, func() bool { return queued.Load() == backlog }, time.Minute, time.Millisecond)
+			require.ErrorIs(t, r.checkHealth(t.Context()), errBusy)
+
+			// Callers that give up are no sign of progress.
+			turns.Stop()
+			defer time.AfterFunc(r.healthTimeout/2, func() {
+				for _, conn := range callers {
+					conn.Close()
+				}
+			}).Stop()
+			err := r.checkHealth(t.Context())
+			require.Error(t, err)
+			require.NotErrorIs(t, err, errBusy)
+		})
+	}
 }

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// AwaitQueueProgress returns false, because it needs Linux's table of connections.
+// AwaitQueueProgress returns false, because it needs Linux's socket diagnostics.
 func AwaitQueueProgress(context.Context, string, time.Duration) bool { return false }
