@@ -99,9 +99,6 @@ type request struct {
 	served *time.Time
 	// attemptFunc, if set, replaces the default attempt, for example for a batch or a snapshot transfer.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
-	// direct marks a read-only POST (an index query), which may use the fast path's connections
-	// (Client.batchConns).
-	direct bool
 	// reusesBody is set if decode keeps no reference to the response body, so its buffer can be reused.
 	reusesBody bool
 	// decode decodes a successful response, at most once per attempt. Its error becomes the detail of a
@@ -195,11 +192,6 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 // exchange sends the request to one member and decodes the response. It fails if no bytes move for limit plus
 // r.grace. An upload has its own stall detection instead.
 func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.Duration) *Error {
-	if r.direct {
-		if e, done := c.exchangeQuery(ctx, n, r, limit); done {
-			return e
-		}
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}

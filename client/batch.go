@@ -466,7 +466,7 @@ func (a *call) fits(res *trivetpb.Result) bool {
 		return res.GetReceive() != nil
 	case countCall:
 		return res.GetRange() != nil
-	case listCall:
+	case listCall, queryCall:
 		return a.page != nil && res.Revision != 0
 	}
 	return res.GetTxn() != nil && res.Revision != 0

@@ -1,8 +1,6 @@
 package client
 
 import (
-	"context"
-	"net/http/httptrace"
 	"time"
 
 	"trivet/client/internal/h1"
@@ -21,44 +19,6 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 		}
 	}
 	return c.exchange(&b.ctx, n, r, limit)
-}
-
-// directQueryDivisor limits index queries to MaxConnsPerNode/8, a quarter of the fast path's connections. Slow
-// queries thus cannot take the connections that batches need.
-const directQueryDivisor = 8
-
-// exchangeQuery is exchangeDirectly for an index query. It also declines the request, returning done as false,
-// if there is no fast path, too many queries are using it, or ctx has a ClientTrace, which only net/http
-// supports.
-func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit time.Duration) (_ *Error, done bool) {
-	if c.batchConns == nil || httptrace.ContextClientTrace(ctx) != nil {
-		return nil, false
-	}
-	if c.directQueries.Add(1) > int64(c.cfg.MaxConnsPerNode/directQueryDivisor) {
-		c.directQueries.Add(-1)
-		return nil, false
-	}
-	defer c.directQueries.Add(-1)
-	x := new(h1.Exchange)
-	defer context.AfterFunc(ctx, func() { x.Interrupt(context.Cause(ctx)) })()
-	e, done := c.exchangeDirectly(x, n, r, limit, timeLeft(ctx))
-	if e != nil && ctx.Err() != nil {
-		c.reconnect(n)
-	}
-	return e, done
-}
-
-// reconnect dials in the background, to replace a connection that was closed when a query's context ended.
-// Otherwise queries whose deadlines leave no time to connect would fail forever. The dial counts in
-// directQueries.
-func (c *Client) reconnect(n *node) {
-	c.directQueries.Add(1)
-	if c.background(func() {
-		defer c.directQueries.Add(-1)
-		c.batchConns.Add(n.Base)
-	}) != nil {
-		c.directQueries.Add(-1)
-	}
 }
 
 // exchangeDirectly is like Client.exchange, but uses the fast path (Client.batchConns). If the fast path cannot

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/trivetpb"
 )
 
 // A call that is withdrawn while its batch waits for a connection is not sent. The other calls go out at once, as if nothing had failed.
@@ -158,15 +161,13 @@ func TestQueriesRecoverIfConnectingOutlastsTheirDeadline(t *testing.T) {
 				require.NoError(t, query(1))
 				_ = query(3) // two of them find no connection
 				require.NoError(t, query(3))
-				require.Zero(t, c.directQueries.Load())
 			})
 		})
 	}
 }
 
-// pipeToEmptyIndex returns a connection to a node that responds to each request with an empty page.
+// pipeToEmptyIndex returns a connection to a node that responds to each query with an empty page.
 func pipeToEmptyIndex(after time.Duration) net.Conn {
-	const page = `{"revision":1,"items":[]}`
 	conn, other := net.Pipe()
 	go func() {
 		for r := bufio.NewReader(other); ; {
@@ -174,9 +175,13 @@ func pipeToEmptyIndex(after time.Duration) net.Conn {
 			if err != nil {
 				return
 			}
-			_, _ = io.Copy(io.Discard, req.Body)
+			var batch trivetpb.BatchRequest
+			body, _ := io.ReadAll(req.Body)
+			_ = batch.UnmarshalVT(body)
+			empty := &trivetpb.Result{Revision: 1, Result: &trivetpb.Result_Page{Page: &trivetpb.RangePage{Revision: 1}}}
+			page, _ := (&trivetpb.BatchResponse{Results: slices.Repeat([]*trivetpb.Result{empty}, len(batch.Ops))}).MarshalVT()
 			time.Sleep(after)
-			_, _ = fmt.Fprintf(other, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", jsonType, len(page), page)
+			_, _ = fmt.Fprintf(other, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", protobufType, len(page), page)
 		}
 	}()
 	return conn

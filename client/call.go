@@ -58,7 +58,7 @@ type call struct {
 	// result and err are owned by the sender until state is ended. cancelErr is set instead if the call was
 	// canceled by a goroutine other than its caller, such as sweepTimeouts.
 	result *trivetpb.Result
-	page   *listPage // the result of a listCall
+	page   *listPage // the result of a listCall or queryCall
 	// keysOnly is set for a listCall that omits values.
 	keysOnly  bool
 	node      string
@@ -87,6 +87,8 @@ const (
 	addCall
 	countCall
 	listCall
+	// For a query, key is the index's name.
+	queryCall
 	txnCall
 	touchCall
 	patchCall
@@ -179,6 +181,8 @@ func (a *call) name() string {
 		return "count " + a.keys.String()
 	case listCall:
 		return "list " + a.keys.String()
+	case queryCall:
+		return "query index " + quoteShort(a.key)
 	case otherCall:
 		return a.key
 	}

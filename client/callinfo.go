@@ -10,7 +10,7 @@ import (
 // CallInfo describes a finished call for Config.OnCall.
 type CallInfo struct {
 	// Op names the operation. It never contains a key, so it can be a metric label. A batched call is
-	// get, put, delete, delete_range, add, count, list, txn, touch, patch, enqueue, job or receive.
+	// get, put, delete, delete_range, add, count, list, query, txn, touch, patch, enqueue, job or receive.
 	// Any other call has its method and route, such as "POST /v1/locks".
 	Op string
 	// Description is the call as errors name it, such as `put "carts/7"`.
@@ -29,7 +29,7 @@ type CallInfo struct {
 
 var opNames = [...]string{
 	getCall: "get", putCall: "put", deleteCall: "delete", deleteRangeCall: "delete_range", addCall: "add", countCall: "count",
-	listCall: "list", txnCall: "txn", touchCall: "touch", patchCall: "patch", enqueueCall: "enqueue", jobCall: "job",
+	listCall: "list", queryCall: "query", txnCall: "txn", touchCall: "touch", patchCall: "patch", enqueueCall: "enqueue", jobCall: "job",
 	receiveCall: "receive", otherCall: "other",
 }
 

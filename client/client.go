@@ -30,8 +30,6 @@ type Client struct {
 	transport    http.RoundTripper
 	ownTransport *http.Transport
 	batchConns   *h1.Conns
-	// directQueries counts the index queries that are using batchConns, and the dials started by reconnect.
-	directQueries atomic.Int64
 	// healthTransport carries health checks on separate connections. It is nil with Config.Transport.
 	healthTransport *http.Transport
 	// streams has the connections of watches; nil with Config.Transport. watchGroups lets watches

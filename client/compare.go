@@ -17,6 +17,8 @@ type Compare struct {
 	number uint64
 	value  []byte
 	field  string
+	// observed is the check of a query or list, which replaces the other fields.
+	observed *trivetpb.Compare
 	// invalid is the error of a comparison that could not be built.
 	invalid *Error
 }

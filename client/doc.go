@@ -46,8 +46,8 @@
 // overdue. Each call keeps its own context, options, result and error. Once 65,536 calls or 64 MiB are queued,
 // further calls fail with [ErrOverloaded].
 //
-// Get, Put, Delete, DeleteRange, Add, Increment, Touch, Patch, Count, Txn, changes to queues and the first page
-// of a List are batched, unless they use an idempotency key or AtRevision, or put a value larger than a
+// Get, Put, Delete, DeleteRange, Add, Increment, Touch, Patch, Count, Txn, queries, changes to queues and the first
+// page of a List are batched, unless they use an idempotency key or AtRevision, or put a value larger than a
 // megabyte.
 //
 // # Retries

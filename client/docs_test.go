@@ -16,6 +16,7 @@ func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 	var sources []string
 	for _, file := range []string{
 		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_secured_test.go",
+		"example_bookings_test.go",
 		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
 		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/main.go",
 	} {

@@ -15,7 +15,7 @@ import (
 
 // The field numbers in trivet.proto.
 const (
-	batchOpOp, batchOpGuards = 1, 3
+	batchOpOp, batchOpGuards, batchOpQuery = 1, 3, 4
 
 	opPutField, opGetField = 1, 3
 
@@ -128,6 +128,9 @@ var compareRelations = map[string]trivetpb.Compare_Relation{
 }
 
 func (cmp *Compare) proto() *trivetpb.Compare {
+	if cmp.observed != nil {
+		return cmp.observed
+	}
 	m := &trivetpb.Compare{Target: compareTargets[cmp.target], Relation: compareRelations[cmp.op], Number: cmp.number, Value: cmp.value, Field: cmp.field}
 	if cmp.prefix {
 		m.Range = Prefix(cmp.key).proto()

@@ -69,12 +69,12 @@ func TestHandWrittenEncoderCoversAllProtoFields(t *testing.T) {
 		message       proto.Message
 		sent, notSent []string
 	}{
-		{new(trivetpb.BatchOp), []string{"op", "seq", "guards"}, nil},
+		{new(trivetpb.BatchOp), []string{"op", "seq", "guards", "query"}, nil},
 		{new(trivetpb.GetOp), []string{"key"}, nil},
 		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease", "expires_at_ms", "evictable"}, []string{"keep_value"}},
 		{new(trivetpb.Precondition), []string{"kind", "mod_revision"}, nil},
 		{new(trivetpb.TxnOp), []string{"if", "then", "else"}, nil},
-		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field"}, []string{"or_missing"}},
+		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field", "unchanged"}, []string{"or_missing"}},
 	} {
 		message := known.message.ProtoReflect().Descriptor()
 		var fields []string

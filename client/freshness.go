@@ -22,6 +22,8 @@ type freshness struct {
 	unseenRevision uint64
 	// lists selects a separate batcher for lists, so that gets do not wait for these slower reads.
 	lists bool
+	// queries, with lists, selects another batcher for the queries of indexes.
+	queries bool
 }
 
 type freshnessClass uint8

@@ -63,7 +63,7 @@ func (c *Client) list(ctx context.Context, keys KeyRange, p *params, visit func(
 	}
 	var page *listPage
 	var err error
-	if !p.reverse && !p.hasRevision {
+	if !p.reverse && !p.hasRevision && p.onCheck == nil {
 		page, err = l.firstPart(ctx)
 	}
 	for err == nil {
@@ -206,6 +206,9 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 	if l.reverse {
 		r.query.add("reverse", "true")
 	}
+	if l.onCheck != nil {
+		r.query.add("check", "true")
+	}
 	r.query.add("limit", strconv.Itoa(want))
 	var page *listPage
 	r.decode = func(a *response) (err error) {
@@ -223,7 +226,15 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 	if err := l.c.do(ctx, r); err != nil {
 		return nil, err
 	}
-	return page, nil
+	return page, l.noteCheck(page)
+}
+
+// noteCheck passes a page's check to the Tx that reads it, if there is one.
+func (p *params) noteCheck(page *listPage) error {
+	if p.onCheck == nil {
+		return nil
+	}
+	return p.onCheck(page.check)
 }
 
 // pageOf decodes a page.
@@ -253,22 +264,27 @@ func (c *Client) Count(ctx context.Context, keys KeyRange, opts ...CountOption) 
 		a.free()
 		return count, nil
 	}
+	return c.countUnbatched(ctx, keys, p)
+}
+
+func (c *Client) countUnbatched(ctx context.Context, keys KeyRange, p *params) (uint64, error) {
+	op := "count " + keys.String()
 	r := &request{op: op, method: http.MethodGet, path: kvPath, header: http.Header{"Accept": {protobufType}}}
 	if e := firstOf(keys.check(op, false), p.addRead(op, c.Revision(), &r.query)); e != nil {
 		return 0, e
 	}
 	keys.addTo(&r.query)
 	r.query.add("count_only", "true")
-	var count uint64
-	r.decode = func(a *response) error {
-		page, err := pageOf(a, true)
-		if err == nil {
-			count = page.count
-		}
+	if p.onCheck != nil {
+		r.query.add("check", "true")
+	}
+	var page *listPage
+	r.decode = func(a *response) (err error) {
+		page, err = pageOf(a, true)
 		return err
 	}
 	if err := c.do(ctx, r); err != nil {
 		return 0, err
 	}
-	return count, nil
+	return page.count, p.noteCheck(page)
 }

@@ -158,6 +158,8 @@ type OpResult struct {
 	Touch   *TouchResult   // OpTouch, OpTouchFor
 	Patch   *PatchResult   // OpPatch
 	Enqueue *EnqueueResult // Queue.OpEnqueue
+
+	DeleteUnique *DeleteUniqueResult // Queue.OpDeleteUnique
 }
 
 // AddResult is the result of OpAdd or OpIncrement.

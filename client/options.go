@@ -349,6 +349,8 @@ type params struct {
 	keysOnly, reverse     bool
 	noLimit               bool
 	revisionTo            *uint64 // set by RevisionTo
+	// onCheck is set for a read through a Tx, and receives the check of each page.
+	onCheck func(string) error
 	// selection is nil for most operations, and immutable once its Op is built.
 	selection *selection
 
@@ -365,6 +367,7 @@ type params struct {
 	group      string
 	unique     string
 	hasUnique  bool
+	replace    bool
 	nack       nack
 
 	hasLease, hasTTL bool

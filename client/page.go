@@ -24,6 +24,8 @@ type listPage struct {
 	// more is set if further items follow. next is the cursor for them, if the server sent one.
 	more bool
 	next string
+	// check is set if it was requested; see Tx.addCheck.
+	check string
 	// last is the key of the last item visited.
 	last string
 }
@@ -113,6 +115,8 @@ func protoPage(b []byte, keysOnly bool) (*listPage, error) {
 			p.count = number
 		case 4:
 			p.next = string(data)
+		case 6:
+			p.check = string(data)
 		}
 	}
 	if p.more = p.next != ""; p.revision == 0 {

@@ -216,11 +216,11 @@ func TestItemDecodingMatchesGeneratedCode(t *testing.T) {
 	newer := [][]byte{nil}
 	for _, tail := range []string{"\xff\xff\xff\xff\xff\xff\xff\xff", "\x00\x80\xff\x7f\x01\x00\x00\x00"} {
 		newer = append(newer,
-			append([]byte{7<<3 | 1}, tail...), append([]byte{7<<3 | 5}, tail[:4]...),
+			append([]byte{8<<3 | 1}, tail...), append([]byte{8<<3 | 5}, tail[:4]...),
 			append([]byte{0x80 | 4<<3 | 1, 1}, tail...), // two bytes long
 		)
 	}
-	newer = append(newer, []byte{7 << 3, 0xff, 0x01}, []byte{7<<3 | 2, 2, 0xff, 0xff})
+	newer = append(newer, []byte{8 << 3, 0xff, 0x01}, []byte{8<<3 | 2, 2, 0xff, 0xff})
 	for _, size := range []int{0, 1, 127, 128, 300, 1<<14 - 1, 1 << 14} {
 		for _, number := range []uint64{1, 127, 128, 1<<14 - 1, 1 << 14, 1 << 35, math.MaxUint64} {
 			for _, field := range newer {

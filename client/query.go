@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"trivet/client/internal/h1"
+	"trivet/internal/protoout"
 	"trivet/internal/trivetpb"
 )
 
@@ -70,35 +72,82 @@ type Page[T any] struct {
 // [ErrIndexNotFound] if the index does not exist, and [ErrIndexNotReady] if it is building or has
 // failed.
 func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...Freshness) (Page[Item], error) {
-	r, e := indexRequest("query", http.MethodPost, index)
 	p := freshnessParams(opts)
-	if e = firstOf(e, p.addFreshness(r.op, c.Revision(), &r.query)); e != nil {
+	return c.queryPage(ctx, index, q, &p)
+}
+
+func (c *Client) queryPage(ctx context.Context, index string, q Query, p *params) (Page[Item], error) {
+	r, e := indexRequest("query", http.MethodPost, index)
+	if e != nil {
 		return Page[Item]{}, e
 	}
 	if q.Limit < 0 || q.Offset < 0 {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit and Offset must not be negative")
 	}
 	var err error
-	if r.body, err = q.encode(); err != nil {
+	if r.body, err = q.encode(p.onCheck != nil); err != nil {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
 	}
-	r.path, r.contentType, r.reusesBody, r.direct = r.path+"/query", jsonType, true, true
-	r.addHeader("Accept", protobufType+", "+jsonType+";q=0.5")
-	var page Page[Item]
-	r.decode = func(a *response) (err error) {
-		if page, err = queryPageOf(a); err == nil && page.Next != "" && len(page.Items) == 0 {
-			return errors.New("empty page before the end of the results")
-		}
-		return err
+	found, err := c.queryBatched(ctx, index, r.body, p)
+	if found == nil && err == nil {
+		found, err = c.queryUnbatched(ctx, r, p)
 	}
-	if err := c.do(ctx, r); err != nil {
+	if err != nil {
 		return Page[Item]{}, notFoundAs(codeIndexNotFound, err)
+	}
+	if err := p.noteCheck(found); err != nil {
+		return Page[Item]{}, err
+	}
+	page := Page[Item]{Items: make([]Item, 0, found.n), Next: found.next, Revision: found.revision, Count: found.count}
+	found.each(func(it Item) bool {
+		page.Items = append(page.Items, it)
+		return true
+	})
+	return page, nil
+}
+
+// queryBatched sends a query with those of other callers. It returns no page and no error if the query must be sent
+// alone: its result was too large or invalid, or the member rejected it, perhaps only because it was in a batch.
+func (c *Client) queryBatched(ctx context.Context, index string, body []byte, p *params) (*listPage, error) {
+	a := c.newCall(queryCall, false)
+	a.key = index
+	fresh, e := p.freshness(a.name, c.Revision())
+	if e != nil {
+		return nil, e
+	}
+	fresh.lists, fresh.queries = true, true
+	a.wire = protoout.Message(a.wire[:0], batchOpQuery, &trivetpb.Query{Index: index, Json: body})
+	if e := c.readBatcher(fresh).do(ctx, a); e != nil {
+		if errors.Is(e, ErrBadRequest) || errors.Is(e, h1.ErrTooLarge) {
+			return nil, nil
+		}
+		return nil, e
+	}
+	page := a.page
+	if a.free(); page.more && page.n == 0 {
+		return nil, nil
 	}
 	return page, nil
 }
 
+func (c *Client) queryUnbatched(ctx context.Context, r *request, p *params) (page *listPage, _ error) {
+	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
+		return nil, e
+	}
+	r.path, r.contentType, r.reusesBody = r.path+"/query", jsonType, true
+	r.addHeader("Accept", protobufType)
+	r.decode = func(a *response) (err error) {
+		if page, err = pageOf(a, false); err == nil && page.more && page.n == 0 {
+			return errors.New("empty page before the end of the results")
+		}
+		return err
+	}
+	err := c.do(ctx, r)
+	return page, err
+}
+
 // encode returns the query as JSON.
-func (q Query) encode() ([]byte, error) {
+func (q Query) encode(check bool) ([]byte, error) {
 	if !utf8.ValidString(q.Prefix) {
 		return nil, errors.New("the prefix is not valid UTF-8")
 	}
@@ -125,44 +174,22 @@ func (q Query) encode() ([]byte, error) {
 		In         []any           `json:"in,omitzero"`
 		Offset     int             `json:"offset,omitempty"`
 		Count      bool            `json:"count,omitempty"`
-	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count})
-}
-
-func queryPageOf(a *response) (Page[Item], error) {
-	if a.mediaType == protobufType {
-		p, err := protoPage(a.body, false)
-		if err != nil {
-			return Page[Item]{}, err
-		}
-		page := Page[Item]{Items: make([]Item, 0, p.n), Next: p.next, Revision: p.revision, Count: p.count}
-		p.each(func(it Item) bool {
-			page.Items = append(page.Items, it)
-			return true
-		})
-		return page, nil
-	}
-	var doc struct {
-		Revision, Count uint64
-		Items           []itemJSON
-		Next            string
-	}
-	if err := decodeJSON(a, &doc); err != nil {
-		return Page[Item]{}, err
-	}
-	if doc.Revision == 0 {
-		return Page[Item]{}, missing("revision")
-	}
-	items, err := itemsOfJSON(doc.Items)
-	return Page[Item]{items, doc.Next, doc.Revision, doc.Count}, err
+		Check      bool            `json:"check,omitempty"`
+	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count, check})
 }
 
 // Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads the
 // current state, so a document that is modified meanwhile may be repeated or missed. On failure, the iterator
 // yields the error from [Client.QueryPage] and stops.
 func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Item, error] {
+	return queryItems(q, func(q Query) (Page[Item], error) { return c.QueryPage(ctx, index, q, opts...) })
+}
+
+// queryItems yields the items of a query's pages, which fetch reads.
+func queryItems(q Query, fetch func(Query) (Page[Item], error)) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		for q := q; ; {
-			page, err := c.QueryPage(ctx, index, q, opts...)
+			page, err := fetch(q)
 			if err != nil {
 				yield(Item{}, err)
 				return
@@ -183,8 +210,13 @@ func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Fresh
 // Query is [Client.Query] with decoded documents. The index must lie within the view's prefix. For a
 // value that cannot be decoded, it yields the key with [ErrDocument] and continues.
 func (v View[T]) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Document[T], error] {
+	return v.queried(index, v.c.Query(ctx, index, q, opts...))
+}
+
+// queried decodes the results of a query.
+func (v View[T]) queried(index string, items iter.Seq2[Item, error]) iter.Seq2[Document[T], error] {
 	return func(yield func(Document[T], error) bool) {
-		for it, err := range v.c.Query(ctx, index, q, opts...) {
+		for it, err := range items {
 			if err == nil {
 				err = v.checkWithin(index, it.Key)
 			}
@@ -203,6 +235,11 @@ func (v View[T]) Query(ctx context.Context, index string, q Query, opts ...Fresh
 // cannot be decoded.
 func (v View[T]) QueryPage(ctx context.Context, index string, q Query, opts ...Freshness) (Page[Document[T]], error) {
 	raw, err := v.c.QueryPage(ctx, index, q, opts...)
+	return v.decodePage(index, raw, err)
+}
+
+// decodePage decodes the result of QueryPage.
+func (v View[T]) decodePage(index string, raw Page[Item], err error) (Page[Document[T]], error) {
 	docs := make([]Document[T], len(raw.Items))
 	for i := 0; i < len(docs) && err == nil; i++ {
 		if err = v.checkWithin(index, raw.Items[i].Key); err == nil {

@@ -67,10 +67,10 @@ func (q *Queue) op(kind opKind, message *trivetpb.Op) Op {
 }
 
 type (
-	// EnqueueOption is an option for Enqueue: Delay, RunAt, Group, Unique, WithGuard, WithOwnership or
+	// EnqueueOption is an option for Enqueue: Delay, RunAt, Group, Unique, Replace, WithGuard, WithOwnership or
 	// WithIdempotencyKey.
 	EnqueueOption interface{ toEnqueue(*params) }
-	// DelayOption decides whether and when a job runs: Delay, RunAt, Group or Unique. Enqueue and OpEnqueue
+	// DelayOption decides whether and when a job runs: Delay, RunAt, Group, Unique or Replace. Enqueue and OpEnqueue
 	// accept it.
 	DelayOption struct{ set func(*params) }
 )
@@ -101,12 +101,38 @@ func Unique(key string) DelayOption {
 	return DelayOption{func(p *params) { p.unique, p.hasUnique = key, true }}
 }
 
+// Replace makes an enqueue with a [Unique] key delete the job with that key, instead of keeping it. That includes a
+// job that waits for a retry, but not one that is running or dead. The new job has its own ID, payload and schedule.
+// Replace needs write permission for the queue.
+func Replace() DelayOption { return DelayOption{func(p *params) { p.replace = true }} }
+
 // EnqueueResult is the result of OpEnqueue.
 type EnqueueResult struct {
 	// ID identifies the job.
 	ID string
 	// Merged is set if the job already existed; see [Unique].
 	Merged bool
+	// With [Replace], Replaced is set if a job was deleted, and Running if a job with the key is running.
+	Replaced, Running bool
+}
+
+func enqueueResultOf(r *trivetpb.JobResult) *EnqueueResult {
+	return &EnqueueResult{ID: string(r.GetId()), Merged: r.GetMerged(), Replaced: r.GetDeleted(), Running: r.GetRunning()}
+}
+
+// DeleteUniqueResult is the result of OpDeleteUnique.
+type DeleteUniqueResult struct {
+	// Deleted is set if a job was deleted, and Running if a job with the key is running, and so could not be.
+	Deleted, Running bool
+}
+
+// OpDeleteUnique returns an operation that deletes the job with a [Unique] key, as [Replace] does. It succeeds if there
+// is none.
+func (q *Queue) OpDeleteUnique(key string) Op {
+	if key == "" {
+		return Op{invalid: refusal("delete from "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the unique key is empty")}
+	}
+	return q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: &trivetpb.JobOp{Action: trivetpb.JobOp_DELETE, Queue: []byte(q.name), Unique: []byte(key)}}})
 }
 
 // Enqueue appends a job and returns its ID. Jobs are first delivered in commit order, unless a Delay, RunAt or
@@ -126,7 +152,7 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 }
 
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
-	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
+	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique), Replace: p.replace}
 	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) {
 		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
 	}

@@ -72,6 +72,8 @@ func (a *call) decode(data []byte) *trivetpb.Result {
 	switch {
 	case a.kind == listCall && hasField(data, 6): // Result.range
 		return a.decodeList(data)
+	case a.kind == queryCall && hasField(data, 20): // Result.page
+		return a.decodeList(data)
 	case a.kind == getCall && a.decodeGet(data), a.kind == putCall && decodePlainPut(data, &s.result, &s.oneofPut, &s.put):
 		return &s.result
 	}
@@ -144,7 +146,7 @@ func plainResult(data []byte, in int) (revision uint64, message []byte, ok bool)
 	return revision, message, field == in && message != nil && len(data) == 0
 }
 
-// decodeList decodes the result of a successful list.
+// decodeList decodes the result of a successful list or query.
 func (a *call) decodeList(data []byte) *trivetpb.Result {
 	res := &a.messages.result
 	var ranged []byte
@@ -157,12 +159,17 @@ func (a *call) decodeList(data []byte) *trivetpb.Result {
 		switch field {
 		case 1:
 			res.Revision = number
-		case 6:
+		case 6, 20:
 			ranged = content
 		}
 	}
 	var err error
-	if a.page, err = protoRange(ranged, res.Revision, a.keysOnly); err != nil {
+	if a.kind == queryCall {
+		a.page, err = protoPage(ranged, false)
+	} else {
+		a.page, err = protoRange(ranged, res.Revision, a.keysOnly)
+	}
+	if err != nil {
 		return nil
 	}
 	return res
@@ -292,7 +299,9 @@ func txnResultAt(p *trivetpb.TxnResult, revision uint64, t *Txn) TxnResult {
 			out.Patch = patchResultOf(r, revision)
 		case *trivetpb.Result_Job:
 			if len(o.Job.Id) > 0 {
-				out.Enqueue = &EnqueueResult{ID: string(o.Job.Id), Merged: o.Job.Merged}
+				out.Enqueue = enqueueResultOf(o.Job)
+			} else if i >= len(ops) || len(ops[i].message.GetJob().GetUnique()) > 0 { // without the operations, an ack looks the same
+				out.DeleteUnique = &DeleteUniqueResult{Deleted: o.Job.Deleted, Running: o.Job.Running}
 			}
 		}
 		txn.Results[i] = out
@@ -320,7 +329,7 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 	case patchCall:
 		r.Patch = patchResultOf(res, res.Revision)
 	case enqueueCall:
-		r.Enqueue = &EnqueueResult{ID: string(res.GetJob().GetId()), Merged: res.GetJob().GetMerged()}
+		r.Enqueue = enqueueResultOf(res.GetJob())
 	case receiveCall:
 		r.received = res.GetReceive()
 	case otherCall:

@@ -17,6 +17,8 @@ type Tx struct {
 	c   *Client
 	// read has the items that were read, by key. For a key that did not exist, only Key is set.
 	read map[string]Item
+	// checks has a comparison for each page that was queried or listed.
+	checks []Compare
 	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
@@ -26,7 +28,7 @@ type Tx struct {
 	yielded time.Duration
 	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
 	readFailed bool
-	// refused is the error of the first write that could not be buffered. It prevents the commit.
+	// refused is the error of the first write that could not be buffered, or of a failed query or list. It prevents the commit.
 	refused error
 	over    bool
 }
@@ -44,7 +46,7 @@ const maxUpdateKeys = 512
 func (tx *Tx) Get(key string) (Item, error) {
 	at, written := tx.written[key]
 	it, read := tx.read[key]
-	if e := firstOf(tx.check(len(tx.read) >= maxUpdateKeys && !read && !written), checkKey("update of "+quoteShort(key), key)); e != nil {
+	if e := firstOf(tx.check(tx.reads() >= maxUpdateKeys && !read && !written), checkKey("update of "+quoteShort(key), key)); e != nil {
 		return Item{}, e
 	}
 	if written {
@@ -77,6 +79,9 @@ func (tx *Tx) Get(key string) (Item, error) {
 	return it, nil
 }
 
+// reads returns the number of comparisons in the commit.
+func (tx *Tx) reads() int { return len(tx.read) + len(tx.checks) }
+
 func (tx *Tx) notFound(key string) error {
 	return (&request{op: "get " + quoteShort(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
 }
@@ -102,7 +107,7 @@ func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
 // or OpTxn.
 func (tx *Tx) Do(ops ...Op) error { return tx.abortOn(tx.buffer(ops)) }
 
-// abortOn returns err, the outcome of a write. Unless that is nil, the Tx will not commit.
+// abortOn returns err, the outcome of a write, query or list. Unless that is nil, the Tx will not commit.
 func (tx *Tx) abortOn(err error) error {
 	if !tx.over && tx.refused == nil {
 		tx.refused = err
@@ -140,7 +145,7 @@ func (tx *Tx) check(tooMany bool) *Error {
 	case tx.over:
 		return &Error{op: "update", Code: codeLocal, Detail: errTxOver.Error(), Outcome: NotApplied, causes: []error{errTxOver}}
 	case tooMany:
-		e := refusal("update", trivetpb.Code_TOO_LARGE, "Update may read at most %d keys and write as many", maxUpdateKeys)
+		e := refusal("update", trivetpb.Code_TOO_LARGE, "Update may read at most %d keys or pages, and write as many keys", maxUpdateKeys)
 		e.Limit = maxUpdateKeys
 		return e
 	}
@@ -151,7 +156,7 @@ func (tx *Tx) check(tooMany bool) *Error {
 // after a commit has conflicted, so that other commits pay nothing for it. It returns nil if it cannot tell.
 func (tx *Tx) conflicts() (changed []string) {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(tx.read)), func(key string) bool { return key == tx.record })
-	if len(keys) < 2 {
+	if len(keys) == 0 || len(keys)+len(tx.checks) < 2 {
 		return keys
 	}
 	txn := tx.c.Txn()
@@ -168,12 +173,12 @@ func (tx *Tx) conflicts() (changed []string) {
 }
 
 // commit executes ops if the guards hold and nothing that was read has changed. With no ops or guards it only
-// validates the reads, and sends no request if fewer than two keys were read.
+// validates the reads, and sends no request if there were fewer than two.
 func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
-	if len(ops) == 0 && len(tx.read) < 2 && len(guards) == 0 {
+	if len(ops) == 0 && tx.reads() < 2 && len(guards) == 0 {
 		return TxnResult{Succeeded: true, Revision: tx.c.Revision()}, nil
 	}
-	txn := tx.c.Txn().Then(ops...)
+	txn := tx.c.Txn().If(tx.checks...).Then(ops...)
 	for _, it := range tx.read {
 		txn.If(Unchanged(it))
 	}

@@ -190,6 +190,9 @@ func (t *Txn) check(call string, depth int) *Error {
 		if cmp.invalid != nil {
 			return cmp.invalid
 		}
+		if cmp.observed != nil {
+			continue
+		}
 		if cmp.op == "" {
 			return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Compare is invalid")
 		}

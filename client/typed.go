@@ -163,11 +163,21 @@ func (v View[T]) OpPut(key string, value T, opts ...OpPutOption) Op {
 // cannot be decoded, it yields the key with [ErrDocument] and continues. Any other error ends the
 // iteration. The key of [After] is relative to the prefix.
 func (v View[T]) List(ctx context.Context, opts ...ListOption) iter.Seq2[Document[T], error] {
+	return v.listed(v.c.List(ctx, Prefix(v.prefix), v.listOptions(opts)...))
+}
+
+// listOptions makes the key of After absolute.
+func (v View[T]) listOptions(opts []ListOption) []ListOption {
 	if after := paramsOf(opts, ListOption.toList).afterKey; after != "" {
-		opts = append(slices.Clip(opts), After(v.prefix+after))
+		return append(slices.Clip(opts), After(v.prefix+after))
 	}
+	return opts
+}
+
+// listed decodes the items of a list.
+func (v View[T]) listed(items iter.Seq2[Item, error]) iter.Seq2[Document[T], error] {
 	return func(yield func(Document[T], error) bool) {
-		for it, err := range v.c.List(ctx, Prefix(v.prefix), opts...) {
+		for it, err := range items {
 			if err != nil {
 				yield(Document[T]{}, err)
 				return

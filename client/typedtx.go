@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"iter"
 
 	"trivet/client/internal/jsonmerge"
 )
@@ -24,6 +25,22 @@ func (t TxView[T]) Get(key string) (Document[T], error) {
 		return Document[T]{Key: key}, err
 	}
 	return t.v.document(it)
+}
+
+// Query is like [View.Query], with the semantics of [Tx.Query].
+func (t TxView[T]) Query(index string, q Query) iter.Seq2[Document[T], error] {
+	return t.v.queried(index, t.tx.Query(index, q))
+}
+
+// QueryPage is like [View.QueryPage], with the semantics of [Tx.QueryPage].
+func (t TxView[T]) QueryPage(index string, q Query) (Page[Document[T]], error) {
+	raw, err := t.tx.QueryPage(index, q)
+	return t.v.decodePage(index, raw, err)
+}
+
+// List is like [View.List], with the semantics of [Tx.List].
+func (t TxView[T]) List(opts ...ListOption) iter.Seq2[Document[T], error] {
+	return t.v.listed(t.tx.List(Prefix(t.v.prefix), t.v.listOptions(opts)...))
 }
 
 // Put replaces a document at commit. To preserve fields that T lacks, use Update.

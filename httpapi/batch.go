@@ -106,6 +106,11 @@ func (b *batchRun) reserveReads(c *call, partBytes int) {
 	}
 	var large []int
 	var largest int64
+	for _, q := range b.queries {
+		if memory := pageMemory(q.IndexQuery); memory > freeResponseBytes {
+			large, largest = append(large, q.place), max(largest, memory)
+		}
+	}
 	for _, place := range b.reads {
 		if op := b.ops[place].Op; b.results[place] == nil && !inParts(op, partBytes) {
 			if memory := b.view.ResultMemory(op); memory > freeResponseBytes {
@@ -134,6 +139,8 @@ type batchRun struct {
 	// writes as they are proposed.
 	writes, reads []int
 	commands      []*trivetpb.Command
+	// queries holds the accepted queries whose results are not written yet.
+	queries []batchQuery
 	// slab is the memory of the commands, allocated at once.
 	slab []batchCommand
 	// refused is set if the whole batch is refused after it started.
@@ -168,6 +175,10 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 		print = request.KeyedWrite{Ops: req.Ops}.Fingerprint()
 	}
 	for i, op := range b.ops {
+		if op.Query != nil {
+			b.addQuery(i)
+			continue
+		}
 		if p := store.Check(op.Op, c.srv.limits); p != nil {
 			b.results[i] = &trivetpb.Result{Problem: p}
 			continue
@@ -255,7 +266,7 @@ func (b *batchRun) run(c *call, freshness raftnode.ReadOptions) {
 	// Create the deadline first, because two goroutines may call begin from here on.
 	c.begin()
 	switch {
-	case len(b.reads) == 0:
+	case len(b.reads)+len(b.queries) == 0:
 		b.propose(c)
 	case len(b.writes) == 0:
 		b.awaitReads(c, freshness)
@@ -363,7 +374,7 @@ func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	if p == nil && c.srv.gate.MayBeOverdue(c.proof) {
 		b.awaitExpiry(c)
 	}
-	if p == nil && slices.ContainsFunc(b.reads, func(place int) bool { return b.ops[place].Op.GetGet() == nil }) {
+	if p == nil && (len(b.queries) > 0 || slices.ContainsFunc(b.reads, func(place int) bool { return b.ops[place].Op.GetGet() == nil })) {
 		var err error
 		if b.view, err = c.openView(0); err != nil {
 			p = c.srv.problemOf(err, false)
@@ -372,6 +383,9 @@ func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	if p != nil {
 		for _, place := range b.reads {
 			b.results[place] = &trivetpb.Result{Problem: p}
+		}
+		for _, q := range b.queries {
+			b.results[q.place] = &trivetpb.Result{Problem: p}
 		}
 	}
 	if p == nil && b.view != nil && c.caller != nil {
@@ -426,7 +440,11 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 
 func (b *batchRun) writeJSON(c *call) {
 	doc := c.newDocument(media.JSON)
-	doc.Batch(c.shownRevision(), b.ops, func(i int) *trivetpb.Result { return b.result(c, i) })
+	doc.Batch(c.shownRevision(), len(b.ops), func(i int) {
+		if !b.writeQuery(c, doc, i) {
+			doc.BatchResult(b.ops[i].Op, b.result(c, i))
+		}
+	})
 	doc.end()
 }
 
@@ -442,6 +460,7 @@ func (b *batchRun) writeProto(c *call, partBytes int) {
 	for i, op := range b.ops {
 		// Encode the common reads directly, without allocating messages.
 		switch read := b.results[i] == nil && b.readBytes < maxBatchReadBytes; {
+		case b.writeQuery(c, doc, i):
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)
 		case read && inParts(op.Op, partBytes):

@@ -16,7 +16,7 @@ import (
 )
 
 // conditionFields are the optional JSON fields that restrict when a write applies.
-var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique"}
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
 
 // otherFields lists the remaining optional fields of requests, under the reason why null can count as an omission.
 var otherFields = map[string][]string{
@@ -24,11 +24,11 @@ var otherFields = map[string][]string{
 		"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64", "all",
 	},
 	"it is one of several forms of something required, so the request is refused if it has none": {
-		"value", "value64", "json", "number", "field", "lock", "lock64", "pool", "partition", "address",
+		"value", "value64", "json", "number", "field", "id", "op", "target", "lock", "lock64", "pool", "partition", "address",
 		"keys", "keys64", "locks", "locks64", "pools", "indexes", "enqueue",
 	},
 	"it belongs to a read": {
-		"after", "count", "count_only", "end_at", "equal", "in", "keys_only", "limit", "max_create_revision", "max_mod_revision",
+		"after", "check", "count", "count_only", "end_at", "equal", "in", "keys_only", "limit", "max_create_revision", "max_mod_revision",
 		"min_create_revision", "min_mod_revision", "offset", "order", "reverse", "revision", "sort", "start_after",
 	},
 	"the request does or grants less without it": {

@@ -75,7 +75,7 @@ func confirmIndex(c *call, spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *
 	}
 	defer v.Close()
 	c.fresh = false
-	if _, p := readableIndex(c, v); p != nil || !v.HasIndex(spec) {
+	if mayReadIndex(c, v, spec.Name) != nil || !v.HasIndex(spec) {
 		return denied
 	}
 	c.audit().describeChanged(false)
@@ -119,8 +119,8 @@ func (s *Server) getIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	defer v.Close()
-	name, p := readableIndex(c, v)
-	if p != nil {
+	name := c.pathVariable("{index}")
+	if p := mayReadIndex(c, v, name); p != nil {
 		return p
 	}
 	info, _ := v.Index(name)
@@ -156,11 +156,10 @@ func indexView(c *call) (*store.View, *trivetpb.Problem) {
 	return c.view(freshness, 0)
 }
 
-// readableIndex returns the index name in the path, if the index exists and the caller may read its whole
+// mayReadIndex returns a problem unless the index exists and the caller may read its whole
 // prefix. The index must be looked up to find its prefix, so any valid token can learn that an index exists,
 // but nothing else about it.
-func readableIndex(c *call, v *store.View) (string, *trivetpb.Problem) {
-	name := c.pathVariable("{index}")
+func mayReadIndex(c *call, v *store.View, name string) *trivetpb.Problem {
 	spec := v.IndexSpec(name)
 	p := c.may(func(t *access.Token) *trivetpb.Problem {
 		if spec != nil && t.Prefix(access.Keys, spec.Prefix, access.Read) != nil {
@@ -172,5 +171,5 @@ func readableIndex(c *call, v *store.View) (string, *trivetpb.Problem) {
 	if p == nil && spec == nil {
 		p = &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "index " + strictjson.Shown(name) + " does not exist"}
 	}
-	return name, p
+	return p
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"unsafe"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
@@ -26,44 +27,59 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	defer v.Close()
-	name, p := readableIndex(c, v)
+	if p := c.reserveResults(pageMemory(q)); p != nil {
+		return p
+	}
+	return runQuery(c, v, c.pathVariable("{index}"), q, func(page encode.IndexPage) {
+		c.revision = page.Revision
+		c.set("Vary", "Accept")
+		doc := c.newDocument(media.Negotiate(c.r.Header, media.JSON, media.Protobuf))
+		doc.IndexPage(page)
+		doc.end()
+	})
+}
+
+// pageMemory returns the memory for the list of a page's items, whose keys and values are the store's.
+func pageMemory(q request.IndexQuery) int64 {
+	return int64(cmp.Or(q.Limit, request.DefaultLimit)) * int64(unsafe.Sizeof(store.Item{}))
+}
+
+// runQuery reads a page from v, or from a later view if v has overdue documents, and passes it to write.
+func runQuery(c *call, v *store.View, index string, q request.IndexQuery, write func(encode.IndexPage)) *trivetpb.Problem {
+	p := mayReadIndex(c, v, index)
 	if p != nil {
 		return p
 	}
 	if c.srv.gate.MayBeOverdue(c.proof) {
-		if v, p = withoutOverdue(c, v, name, q); p != nil {
+		if v, p = withoutOverdue(c, v.IndexSpec(index), q); p != nil {
 			return p
 		}
 		defer v.Close()
+		if p := mayReadIndex(c, v, index); p != nil { // the index may have been replaced since the first view
+			return p
+		}
 	}
-	if p := c.reserveResults(int64(cmp.Or(q.Limit, request.DefaultLimit)) * int64(unsafe.Sizeof(store.Item{}))); p != nil {
-		return p
-	}
-	page, p := v.Query(name, q.IndexQuery)
+	page, p := v.Query(index, q.IndexQuery)
 	if p != nil {
 		return p
 	}
 	if q.CountOnly {
 		page.Items, page.Next = nil, nil
 	}
-	c.set("Vary", "Accept")
-	doc := c.newDocument(media.Negotiate(c.r.Header, media.JSON, media.Protobuf))
-	doc.IndexPage(v.Revision(), page, q.Count)
-	doc.end()
+	write(encode.IndexPage{IndexPage: page, Revision: v.Revision(), Counted: q.Count})
 	return nil
 }
 
-// withoutOverdue closes a view, and returns a later one in which no overdue document affects the query.
-func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) (*store.View, *trivetpb.Problem) {
-	prefix := gate.Reading(store.PrefixRange(v.IndexSpec(index).Prefix))
-	v.Close()
+// withoutOverdue returns a new view in which no overdue document affects the query.
+func withoutOverdue(c *call, index *trivetpb.IndexSpec, q request.IndexQuery) (v *store.View, _ *trivetpb.Problem) {
+	prefix := gate.Reading(store.PrefixRange(index.Prefix))
 	var err error
 	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
 		keys := c.srv.node.Store().Overdue(unixMS, prefix) // list the overdue keys before opening the view, so that the list includes all of those in the view
 		if v, err = c.openView(0); err != nil || len(keys) == 0 {
 			return nil
 		}
-		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.Count); ok {
+		if matches, ok := v.OverdueMatches(unixMS, index.Name, q.IndexQuery, q.Count); ok {
 			keys = matches
 		}
 		if len(keys) > 0 {
@@ -71,16 +87,42 @@ func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) 
 		}
 		return keys
 	})
+	if p == nil && err != nil {
+		p = c.srv.problemOf(err, false)
+	}
+	return v, p
+}
+
+// batchQuery is a query in a batch. place is its index among the batch's operations.
+type batchQuery struct {
+	place int
+	request.IndexQuery
+}
+
+// addQuery accepts the query at a place of the batch, or sets its result to a problem.
+func (b *batchRun) addQuery(place int) {
+	q, p := request.ParseIndexQuery(request.BodyOf(b.ops[place].Query.Json))
 	if p != nil {
-		return nil, p
+		b.results[place] = &trivetpb.Result{Problem: p}
+		return
 	}
-	if err != nil {
-		return nil, c.srv.problemOf(err, false)
+	b.queries = append(b.queries, batchQuery{place, q})
+}
+
+// writeQuery writes the result of the operation at a place, and returns true, if that is an accepted query. It must
+// be called for each place in order.
+func (b *batchRun) writeQuery(c *call, doc *document, place int) bool {
+	if len(b.queries) == 0 || b.queries[0].place != place {
+		return false
 	}
-	c.revision = v.Revision()
-	if _, p := readableIndex(c, v); p != nil { // the index may have been replaced since the first view
-		v.Close()
-		return nil, p
+	q := b.queries[0].IndexQuery
+	if b.queries = b.queries[1:]; b.results[place] != nil || b.readBytes >= maxBatchReadBytes {
+		return false
 	}
-	return v, nil
+	c.step()
+	p := runQuery(c, b.view, b.ops[place].Query.Index, q, func(page encode.IndexPage) { b.readBytes += doc.QueryResult(page) })
+	if p != nil {
+		b.results[place] = &trivetpb.Result{Problem: p}
+	}
+	return p == nil
 }

@@ -35,8 +35,8 @@ func scanIndex(c *call, limit int) (r store.IndexReport, _ *trivetpb.Problem) {
 		return r, p
 	}
 	defer v.Close()
-	name, p := readableIndex(c, v)
-	if p != nil {
+	name := c.pathVariable("{index}")
+	if p := mayReadIndex(c, v, name); p != nil {
 		return r, p
 	}
 	select {

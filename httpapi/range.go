@@ -26,6 +26,9 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	if p := c.mayReadRange(rq.Keys); p != nil {
 		return p
 	}
+	if p := rq.TooLargeToCheck(v); p != nil {
+		return p
+	}
 	c.set("Vary", "Accept")
 	switch mediaType {
 	case media.NDJSON:

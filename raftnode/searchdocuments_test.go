@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,38 @@ func (r *search) indexDocuments(ctx context.Context) {
 		r.callAnyone(rnd, wrapIn(new(trivetpb.Command), op))
 		if up := r.up(); len(up) > 0 {
 			r.checkIndex(oneOf(rnd, up...), spec.Name, keys)
+			r.checkQuery(rnd, oneOf(rnd, up...), spec.Name)
 		}
+	}
+}
+
+// checkQuery queries a member's index, which may be out of date, and sends a transaction that depends on the result.
+// The transaction also reads the documents, which must be those of the query if its check holds.
+func (r *search) checkQuery(rnd *random, n *Node, index string) {
+	view, err := n.store.View(0)
+	if err != nil {
+		return
+	}
+	defer view.Close()
+	page, p := view.Query(index, store.IndexQuery{Check: true})
+	if p != nil || n.store.Level() < store.Level {
+		return
+	}
+	read := []*trivetpb.Op{wrapIn(new(trivetpb.Op), &trivetpb.RangeOp{Range: page.Check.Range})}
+	txn := &trivetpb.TxnOp{If: []*trivetpb.Compare{page.Check}, Then: read, Else: read}
+	result := r.callAnyone(rnd, wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), txn))).GetTxn()
+	if !result.GetSucceeded() {
+		return // the check also fails while a restored index is being built
+	}
+	before, after := map[string]uint64{}, map[string]uint64{}
+	for _, item := range page.Items {
+		before[item.Key] = item.ModRevision
+	}
+	for _, item := range result.Results[0].GetRange().GetItems() {
+		after[string(item.Key)] = item.ModRevision
+	}
+	if !maps.Equal(before, after) {
+		r.violation("the check of a query that returned %v held for the documents %v", before, after)
 	}
 }
 

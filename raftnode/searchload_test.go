@@ -137,6 +137,8 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.TouchOp{Key: key, TtlMs: ttl},
 		&trivetpb.PatchOp{Key: key, Merge: document},
 		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id), Unique: oneOf(g.rnd, nil, id)},
+		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id), Unique: id, Replace: true},
+		&trivetpb.JobOp{Action: trivetpb.JobOp_DELETE, Queue: name, Unique: id},
 		&trivetpb.ReceiveOp{Queue: name, Limit: 1, VisibilityMs: ttl, MaxAttempts: 2, SkipSuspects: oneOf(g.rnd, false, true)},
 		&trivetpb.JobOp{Action: oneOf(g.rnd, trivetpb.JobOp_PAUSE, trivetpb.JobOp_RESUME, trivetpb.JobOp_RESUME), Queue: name},
 		&trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, Queue: name, RetentionMs: oneOf(g.rnd, 0, ttl)},

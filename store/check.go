@@ -210,7 +210,7 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 		}
 	}
 	for i, c := range t.If {
-		if p := cmp.Or(checkKeyOrRange(c.Key, c.Range), checkFieldCompare(c)); p != nil {
+		if p := cmp.Or(checkKeyOrRange(c.Key, c.Range), checkFieldCompare(c), checkObservation(c)); p != nil {
 			return problemf(p.Code, "if[%d]: %s", i, p.Detail).Locate("if", i, c.Key)
 		}
 	}

@@ -133,14 +133,3 @@ func checkEvictable(op *trivetpb.PutOp) *trivetpb.Problem {
 	}
 	return nil
 }
-
-// evictionIn returns what in the operation needs levelEviction; "" if nothing does.
-func evictionIn(op *trivetpb.Op) string {
-	if op.GetPut().GetEvictable() {
-		return "evictable keys"
-	}
-	if op.GetTxn() == nil {
-		return ""
-	}
-	return inBranches(op, evictionIn)
-}

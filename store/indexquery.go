@@ -43,6 +43,8 @@ type IndexQuery struct {
 	After []byte
 	// NoCount omits the page's Count. Counting takes linear time just after a large delete.
 	NoCount bool
+	// Check requests the page's Check.
+	Check bool
 }
 
 // IndexPage is a page of documents in index order, with ties in key order. It holds at most
@@ -53,6 +55,9 @@ type IndexPage struct {
 	Next []byte
 	// Count is the number of all matches, regardless of After, Offset and Limit.
 	Count uint64
+	// Check holds while the part of the index that the page covers is unchanged: from After to the last item, or to
+	// the end if there is no Next. With Count, it covers all matches.
+	Check *trivetpb.Compare
 }
 
 const maxPageBytes = 4 << 20
@@ -85,8 +90,13 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	}
 	if len(m.spans) > 0 {
 		page.Next = append(append(binary.AppendUvarint(x.positionTag(q), uint64(len(last.Values))), last.Values...), last.Chain.Key()...)
+	} else {
+		last = indextree.Entry{}
 	}
-	return page, nil
+	if q.Check {
+		page.Check, p = v.comparison(PrefixRange(x.spec.Prefix), x, x.covered(q, last))
+	}
+	return page, p
 }
 
 // maxCheckedMatches limits the matches that OverdueMatches examines.

@@ -24,8 +24,8 @@ type IndexInfo struct {
 
 // Indexes returns all indexes, sorted by name.
 func (v *View) Indexes() []IndexInfo {
-	infos := make([]IndexInfo, len(v.rest.indexes))
-	for i, x := range v.rest.indexes {
+	infos := make([]IndexInfo, len(v.indexes))
+	for i, x := range v.indexes {
 		infos[i] = v.indexInfo(x)
 	}
 	return infos
@@ -33,26 +33,26 @@ func (v *View) Indexes() []IndexInfo {
 
 // Index returns an index, and whether it exists.
 func (v *View) Index(name string) (IndexInfo, bool) {
-	i, ok := findIndex(v.rest.indexes, name)
+	i, ok := findIndex(v.indexes, name)
 	if !ok {
 		return IndexInfo{}, false
 	}
-	return v.indexInfo(v.rest.indexes[i]), true
+	return v.indexInfo(v.indexes[i]), true
 }
 
 // IndexSpec returns an index's definition, or nil if it does not exist. It is cheaper than Index. The
 // result must not be modified.
 func (v *View) IndexSpec(name string) *trivetpb.IndexSpec {
-	if i, ok := findIndex(v.rest.indexes, name); ok {
-		return v.rest.indexes[i].spec
+	if i, ok := findIndex(v.indexes, name); ok {
+		return v.indexes[i].spec
 	}
 	return nil
 }
 
 // HasIndex reports whether an index exists with the name and definition of a valid spec.
 func (v *View) HasIndex(spec *trivetpb.IndexSpec) bool {
-	i, ok := findIndex(v.rest.indexes, spec.Name)
-	return ok && v.rest.indexes[i].equal(newIndex(spec).indexDefinition)
+	i, ok := findIndex(v.indexes, spec.Name)
+	return ok && v.indexes[i].equal(newIndex(spec).indexDefinition)
 }
 
 func (v *View) indexInfo(x *index) IndexInfo {
@@ -91,12 +91,12 @@ func (v *View) failureText(x *index) string {
 // only the revision that was current when the View was opened.
 func (v *View) currentIndex(name string) (*index, *trivetpb.Problem) {
 	v.mustBeOpen()
-	i, ok := findIndex(v.rest.indexes, name)
+	i, ok := findIndex(v.indexes, name)
 	switch {
 	case !ok:
 		return nil, problemf(trivetpb.Code_NOT_FOUND, "index %q does not exist", name)
 	case v.revision != v.stats.Revision:
 		return nil, problemf(trivetpb.Code_BAD_REQUEST, "an index cannot be queried at an earlier revision")
 	}
-	return v.rest.indexes[i], nil
+	return v.indexes[i], nil
 }

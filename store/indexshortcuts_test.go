@@ -120,7 +120,7 @@ func TestViewHoldsNoEntriesOfAnIndexThatIsStillBuilding(t *testing.T) {
 	}
 	apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec("a", "d/", false, "/a"))}})
 	during := view(t, s, 0)
-	require.Zero(t, during.rest.indexes[0].entries.Len())
+	require.Zero(t, during.indexes[0].entries.Len())
 	require.EqualValues(t, buildStepKeys, during.Indexes()[0].Entries)
 	apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 	require.Len(t, queryKeys(t, view(t, s, 0), "a", IndexQuery{}), buildStepKeys+1)

@@ -140,6 +140,9 @@ const (
 	levelTokenLimit = 12
 	// levelEviction is the first level with evictable keys (evict.go).
 	levelEviction = 12
+	// levelChecks adds comparisons with an observation (observation.go), and the replacement and deletion of jobs by
+	// their unique key (queueunique.go).
+	levelChecks = 12
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -173,10 +176,36 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
-	if what := evictionIn(c.GetOp()); what != "" {
-		return levelEviction, what
+	if what := level12In(c.GetOp()); what != "" {
+		return levelChecks, what
 	}
 	return MinLevel, "writes through this member"
+}
+
+// level12In returns what in the operation needs level 12; "" if nothing does.
+func level12In(op *trivetpb.Op) string {
+	switch o := op.GetOp().(type) {
+	case *trivetpb.Op_Put:
+		if o.Put.GetEvictable() {
+			return "evictable keys"
+		}
+	case *trivetpb.Op_Enqueue:
+		if o.Enqueue.GetReplace() {
+			return "the replacement of jobs"
+		}
+	case *trivetpb.Op_Job:
+		if len(o.Job.GetUnique()) > 0 {
+			return "the deletion of jobs by their unique key"
+		}
+	case *trivetpb.Op_Txn:
+		for _, c := range o.Txn.GetIf() {
+			if c.GetUnchanged() != nil {
+				return "transactions that depend on a query or a listing"
+			}
+		}
+		return inBranches(op, level12In)
+	}
+	return ""
 }
 
 // MaxRevisions returns an upper bound on how far an entry of any level advances the revision, provided that no

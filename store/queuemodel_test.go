@@ -54,7 +54,7 @@ func (q *queue) dump() (all []string) {
 	if btreeOf(&q.groups.byID).Len() > 0 {
 		all = append(all, fmt.Sprint(btreeOf(&q.groups.byID).Values(), btreeGOf(q.groups.lines).Items()))
 	}
-	return append(all, fmt.Sprint(q.groups.blocked.items(), itemsOf(q.unstarted.sorted), q.dead.sorted.items(), q.paused, q.retentionMS))
+	return append(all, fmt.Sprint(q.groups.blocked.items(), itemsOf(q.unique.unstarted.sorted), itemsOf(q.unique.retrying.sorted), itemsOf(q.unique.running.sorted), q.dead.sorted.items(), q.paused, q.retentionMS))
 }
 
 func groupOp(group, value string, delayMS uint64) *trivetpb.Op {
@@ -119,8 +119,11 @@ func (m *queueModel) enqueue(with ...*trivetpb.Op) {
 		j.unique = oneOf(m.Rand, "", "", "x", "y")
 		op.GetEnqueue().Unique = []byte(j.unique)
 	}
+	op.GetEnqueue().Replace = j.unique != "" && m.s.Level() >= levelChecks && m.IntN(3) == 0
 	got := m.commit(append([]*trivetpb.Op{op}, with...)...)[0].GetJob()
-	j.id = string(got.Id)
+	if j.id = string(got.Id); op.GetEnqueue().Replace {
+		m.deletedByKey(j.unique, got)
+	}
 	for _, k := range m.in("scheduled", "blocked", "ready", "backoff") {
 		if j.unique != "" && k.unique == j.unique && k.tries == 0 {
 			require.Equal(m.t, []any{true, k.id}, []any{got.Merged, j.id})
@@ -129,6 +132,22 @@ func (m *queueModel) enqueue(with ...*trivetpb.Op) {
 	}
 	require.False(m.t, got.Merged)
 	m.jobs = append(m.jobs, j)
+}
+
+func deleteUniqueOp(key string) *trivetpb.Op {
+	op := jobOp(trivetpb.JobOp_DELETE, "q", "", "")
+	op.GetJob().Unique = []byte(key)
+	return op
+}
+
+// deletedByKey follows the deletion of the waiting jobs with a unique key.
+func (m *queueModel) deletedByKey(key string, got *trivetpb.JobResult) {
+	other := func(j *groupedJob) bool { return j.unique != key }
+	waiting := slices.DeleteFunc(m.in("scheduled", "blocked", "ready", "backoff"), other)
+	require.Equal(m.t, []bool{len(waiting) > 0, len(slices.DeleteFunc(m.in("taken"), other)) > 0}, []bool{got.Deleted, got.Running})
+	for _, j := range waiting {
+		j.state = "gone"
+	}
 }
 
 func (m *queueModel) receive() {
@@ -236,6 +255,9 @@ func (m *queueModel) change(j *groupedJob) {
 		refused(m.t, m.s, 0, trivetpb.Code_NOT_FOUND, opCommand(jobOp(trivetpb.JobOp_DELETE, "q", j.id, "")))
 		m.commit(jobOp(trivetpb.JobOp_NACK, "q", j.id, j.receipt))
 		j.state = "gone"
+	case m.s.Level() >= levelChecks && m.IntN(8) == 0:
+		key := cmp.Or(j.unique, "x")
+		m.deletedByKey(key, m.commit(deleteUniqueOp(key))[0].GetJob())
 	case m.control && m.IntN(6) == 0:
 		m.edit(j)
 	case j.state == "taken" && n < 4:

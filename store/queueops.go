@@ -38,14 +38,20 @@ const (
 	lastAttempt = "z"
 )
 
-// enqueue adds a job, unless an unstarted job has the same unique key, in which case it returns that job's ID.
+// enqueue adds a job. If an unstarted job has the same unique key, it returns that job's ID instead, or replaces it.
 // A new ID consists of the commit revision and a sequence number, so IDs are in commit order.
 func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *trivetpb.Problem {
 	j := job{queue: keyString(op.Queue)}
-	if len(op.Unique) > 0 {
+	enqueued := &trivetpb.JobResult{}
+	result.Result = &trivetpb.Result_Job{Job: enqueued}
+	if op.Replace {
+		if p := a.deleteByUniqueKey(j.queue, keyString(op.Unique), enqueued); p != nil {
+			return p
+		}
+	} else if len(op.Unique) > 0 {
 		if q, ok := btreeOf(&a.queues).Get(j.queue); ok {
-			if j.id = q.unstarted.with(keyString(op.Unique)); j.id != "" {
-				result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{Id: []byte(j.id), Merged: true}}
+			if j.id = q.unique.unstarted.with(keyString(op.Unique)); j.id != "" {
+				enqueued.Id, enqueued.Merged = []byte(j.id), true
 				return nil
 			}
 		}
@@ -57,7 +63,7 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		j.id = queuekey.NewID(a.revision+1, a.enqueued)
 		a.enqueued++
 	}
-	result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{Id: []byte(j.id)}}
+	enqueued.Id = []byte(j.id)
 	if p := a.setPart(j, partData, owned(op.Value), 0); p != nil {
 		return p
 	}
@@ -169,6 +175,9 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 	result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{}}
 	if changesSetting(op) {
 		return a.changeSetting(op)
+	}
+	if len(op.Unique) > 0 {
+		return a.deleteByUniqueKey(keyString(op.Queue), keyString(op.Unique), result.GetJob())
 	}
 	j := job{keyString(op.Queue), keyString(op.Id)}
 	taken := a.jobChain(j, partTaken).Newest()
@@ -361,10 +370,17 @@ func checkEnqueue(op *trivetpb.EnqueueOp, l bounds) *trivetpb.Problem {
 	if len(op.Group) > maxGroupBytes || !utf8.Valid(op.Group) {
 		return problemf(trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text of at most %d bytes", maxGroupBytes)
 	}
-	if len(op.Unique) > maxGroupBytes || !utf8.Valid(op.Unique) {
+	if op.Replace && len(op.Unique) == 0 {
+		return problemf(trivetpb.Code_BAD_REQUEST, "replace requires a unique key, which names the job to replace")
+	}
+	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
+}
+
+func checkUniqueKey(key []byte) *trivetpb.Problem {
+	if len(key) > maxGroupBytes || !utf8.Valid(key) {
 		return problemf(trivetpb.Code_BAD_REQUEST, "a unique key must be UTF-8 text of at most %d bytes", maxGroupBytes)
 	}
-	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
+	return nil
 }
 
 func checkReceive(op *trivetpb.ReceiveOp, txns int) *trivetpb.Problem {
@@ -381,9 +397,11 @@ func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 	switch {
 	case op.RetentionMs != 0 && op.Action != trivetpb.JobOp_RETAIN:
 		return problemf(trivetpb.Code_BAD_REQUEST, "only the action RETAIN takes a retention")
+	case len(op.Unique) > 0 && (op.Action != trivetpb.JobOp_DELETE || len(op.Id) > 0):
+		return problemf(trivetpb.Code_BAD_REQUEST, "only the deletion of a job takes a unique key, instead of an ID")
 	case changesSetting(op):
 		return checkSetting(op)
-	case len(op.Id) == 0 || len(op.Id) > maxJobIDBytes:
+	case len(op.Id)+len(op.Unique) == 0 || len(op.Id) > maxJobIDBytes:
 		return problemf(trivetpb.Code_BAD_REQUEST, "a job ID must have 1 to %d bytes", maxJobIDBytes)
 	case needsReceipt(op) != (len(op.Receipt) > 0):
 		return problemf(trivetpb.Code_BAD_REQUEST, "ack, nack and extend require the job's receipt; retry and delete take none")
@@ -396,7 +414,7 @@ func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 	case len(op.Error) > DefaultMaxValueBytes:
 		return tooLarge(DefaultMaxValueBytes, "the error has %d bytes; the maximum is %d", len(op.Error))
 	}
-	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
+	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
 }
 
 // checkPeriod checks an optional duration that becomes a TTL.

@@ -108,6 +108,7 @@ func (g *explorer) put() *trivetpb.Op {
 func (g *explorer) enqueue() *trivetpb.Op {
 	op := groupOp(oneOf(g.Rand, "", "", "ann"), "job", 0)
 	op.GetEnqueue().Unique = oneOf(g.Rand, nil, nil, []byte("u"))
+	op.GetEnqueue().Replace = op.GetEnqueue().Unique != nil && g.oneIn(2)
 	switch g.IntN(5) {
 	case 0:
 		op.GetEnqueue().DelayMs = g.ttl()
@@ -120,7 +121,7 @@ func (g *explorer) enqueue() *trivetpb.Op {
 func (g *explorer) changeJob() *trivetpb.Op {
 	j := g.job()
 	if g.oneIn(6) {
-		return oneOf(g.Rand, settingOp(trivetpb.JobOp_PAUSE, 0), settingOp(trivetpb.JobOp_RESUME, 0), settingOp(trivetpb.JobOp_RETAIN, 0), settingOp(trivetpb.JobOp_RETAIN, g.ttl()))
+		return oneOf(g.Rand, deleteUniqueOp("u"), settingOp(trivetpb.JobOp_PAUSE, 0), settingOp(trivetpb.JobOp_RESUME, 0), settingOp(trivetpb.JobOp_RETAIN, 0), settingOp(trivetpb.JobOp_RETAIN, g.ttl()))
 	}
 	op := jobOp(oneOf(g.Rand, trivetpb.JobOp_NACK, trivetpb.JobOp_Action(g.IntN(5))), j.queue, j.id, "")
 	change := op.GetJob()

@@ -9,6 +9,8 @@ import (
 type reading struct {
 	tree       keyindex.Tree
 	tombstones *keySet
+	// indexes reflect the newest revision, whichever is read.
+	indexes []*index
 	// table is nil except while a command is applied. A View cannot use it, because it is not copy-on-write.
 	table *keyindex.Table
 	// writer is the state that the current command modifies, or nil for a read outside a command.

@@ -147,6 +147,12 @@ func locateWrite(p *trivetpb.Problem, txn *trivetpb.TxnOp, result *trivetpb.TxnR
 // caller must check.
 func (r *reading) compare(all []*trivetpb.Compare) bool {
 	for _, c := range all {
+		if c.Unchanged != nil {
+			if !r.unchanged(c) {
+				return false
+			}
+			continue
+		}
 		if isFieldCompare(c) {
 			if !r.compareField(c) {
 				return false

@@ -48,7 +48,6 @@ type frozenRest struct {
 	apiTokens               *sortedMap[uint64, apiToken]
 	hadAPITokens            bool
 	keyed                   *sortedMap[string, *idempotencyEntry]
-	indexes                 []*index
 	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas
 	upload                  *upload // a copy, or nil
@@ -114,7 +113,7 @@ func (st *state) view(revision uint64) (*View, error) {
 	}
 	v := &View{
 		retired: st.retired,
-		reading: reading{tree: st.frozenTree, tombstones: st.frozenTombstones, revision: revision, present: revision, oldest: st.compactRevision},
+		reading: reading{tree: st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision},
 		state:   st,
 		stats:   st.statsWithoutHash(),
 		sum:     st.totals.sum,
@@ -132,7 +131,6 @@ func (st *state) view(revision uint64) (*View, error) {
 			sessions:  st.sessions.frozen,
 			pools:     st.pools.frozen,
 			apiTokens: st.apiTokens.frozen,
-			indexes:   st.frozenIndexes,
 			stale:     st.stale.frozen,
 			quotas:    slices.Clone(st.quotas),
 

@@ -91,6 +91,9 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	case *trivetpb.Op_Patch:
 		return t.One(Keys, op.Patch.GetKey(), Write)
 	case *trivetpb.Op_Enqueue:
+		if op.Enqueue.GetReplace() { // the enqueue permission deletes no job
+			return t.Queue(op.Enqueue.Queue, Write)
+		}
 		if t.of[Enqueue].of(op.Enqueue.GetQueue()) == Write {
 			return nil
 		}

@@ -99,11 +99,16 @@ func (a *auditedCommand) op(op *trivetpb.Op, r *trivetpb.Result) {
 	case *trivetpb.Op_Delete:
 		a.deletion(op.Delete, r.GetDelete().GetDeleted())
 	case *trivetpb.Op_Enqueue:
+		if op.Enqueue.Replace {
+			a.deletionByKey(op.Enqueue.Queue, op.Enqueue.Unique, r.GetJob())
+		}
 		if !r.GetJob().GetMerged() {
 			a.job("enqueue", op.Enqueue.Queue, r.GetJob().GetId())
 		}
 	case *trivetpb.Op_Job:
-		if op.Job.Action != trivetpb.JobOp_EXTEND {
+		if len(op.Job.Unique) > 0 {
+			a.deletionByKey(op.Job.Queue, op.Job.Unique, r.GetJob())
+		} else if op.Job.Action != trivetpb.JobOp_EXTEND {
 			a.job(strings.ToLower(op.Job.Action.String()), op.Job.Queue, op.Job.Id)
 		}
 	case *trivetpb.Op_Txn:
@@ -144,8 +149,19 @@ func (a *auditedCommand) deletion(op *trivetpb.DeleteOp, deleted uint64) {
 
 // job records a request about a job or, with an empty id, about its queue.
 func (a *auditedCommand) job(op string, queue, id []byte) {
+	a.inQueue(op, queue, slog.String("job", string(id)))
+}
+
+// deletionByKey records the deletion of the jobs with a unique key, unless there were none.
+func (a *auditedCommand) deletionByKey(queue, unique []byte, r *trivetpb.JobResult) {
+	if r.GetDeleted() || a.unknown() {
+		a.inQueue("delete", queue, slog.String("unique", string(unique)))
+	}
+}
+
+func (a *auditedCommand) inQueue(op string, queue []byte, job slog.Attr) {
 	if a.overlaps(store.PrefixRange([]byte(queuekey.QueuePrefix(string(queue))))) {
-		a.write(op, slog.String("queue", string(queue)), slog.String("job", string(id)))
+		a.write(op, slog.String("queue", string(queue)), job)
 	}
 }
 

@@ -2564,12 +2564,13 @@ type EntryRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index string                 `protobuf:"bytes,1,opt,name=index,proto3" json:"index,omitempty"`
 	// definition is a hash of the index's definition, on which the encoding depends.
-	Definition    uint64   `protobuf:"fixed64,2,opt,name=definition,proto3" json:"definition,omitempty"`
-	Prefixes      [][]byte `protobuf:"bytes,3,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
-	StartValues   []byte   `protobuf:"bytes,4,opt,name=start_values,json=startValues,proto3" json:"start_values,omitempty"`
-	StartKey      []byte   `protobuf:"bytes,5,opt,name=start_key,json=startKey,proto3" json:"start_key,omitempty"`
-	EndValues     []byte   `protobuf:"bytes,6,opt,name=end_values,json=endValues,proto3" json:"end_values,omitempty"`
-	EndKey        []byte   `protobuf:"bytes,7,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`
+	Definition uint64 `protobuf:"fixed64,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	// prefixes has each prefix after its length, as a varint.
+	Prefixes      []byte `protobuf:"bytes,3,opt,name=prefixes,proto3" json:"prefixes,omitempty"`
+	StartValues   []byte `protobuf:"bytes,4,opt,name=start_values,json=startValues,proto3" json:"start_values,omitempty"`
+	StartKey      []byte `protobuf:"bytes,5,opt,name=start_key,json=startKey,proto3" json:"start_key,omitempty"`
+	EndValues     []byte `protobuf:"bytes,6,opt,name=end_values,json=endValues,proto3" json:"end_values,omitempty"`
+	EndKey        []byte `protobuf:"bytes,7,opt,name=end_key,json=endKey,proto3" json:"end_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2618,7 +2619,7 @@ func (x *EntryRange) GetDefinition() uint64 {
 	return 0
 }
 
-func (x *EntryRange) GetPrefixes() [][]byte {
+func (x *EntryRange) GetPrefixes() []byte {
 	if x != nil {
 		return x.Prefixes
 	}
@@ -12774,7 +12775,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"definition\x18\x02 \x01(\x06R\n" +
 	"definition\x12\x1a\n" +
-	"\bprefixes\x18\x03 \x03(\fR\bprefixes\x12!\n" +
+	"\bprefixes\x18\x03 \x01(\fR\bprefixes\x12!\n" +
 	"\fstart_values\x18\x04 \x01(\fR\vstartValues\x12\x1b\n" +
 	"\tstart_key\x18\x05 \x01(\fR\bstartKey\x12\x1d\n" +
 	"\n" +

@@ -1552,13 +1552,11 @@ func (m *EntryRange) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x22
 	}
 	if len(m.Prefixes) > 0 {
-		for iNdEx := len(m.Prefixes) - 1; iNdEx >= 0; iNdEx-- {
-			i -= len(m.Prefixes[iNdEx])
-			copy(dAtA[i:], m.Prefixes[iNdEx])
-			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Prefixes[iNdEx])))
-			i--
-			dAtA[i] = 0x1a
-		}
+		i -= len(m.Prefixes)
+		copy(dAtA[i:], m.Prefixes)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Prefixes)))
+		i--
+		dAtA[i] = 0x1a
 	}
 	if m.Definition != 0 {
 		i -= 8
@@ -11561,11 +11559,9 @@ func (m *EntryRange) SizeVT() (n int) {
 	if m.Definition != 0 {
 		n += 9
 	}
-	if len(m.Prefixes) > 0 {
-		for _, b := range m.Prefixes {
-			l = len(b)
-			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
-		}
+	l = len(m.Prefixes)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	l = len(m.StartValues)
 	if l > 0 {
@@ -19451,8 +19447,10 @@ func (m *EntryRange) unmarshalVT(dAtA []byte, depth int) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Prefixes = append(m.Prefixes, make([]byte, postIndex-iNdEx))
-			copy(m.Prefixes[len(m.Prefixes)-1], dAtA[iNdEx:postIndex])
+			m.Prefixes = append(m.Prefixes[:0], dAtA[iNdEx:postIndex]...)
+			if m.Prefixes == nil {
+				m.Prefixes = []byte{}
+			}
 			iNdEx = postIndex
 		case 4:
 			if wireType != 2 {

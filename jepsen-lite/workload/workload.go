@@ -71,6 +71,7 @@ var Kinds = []Kind{
 	{"counter", "additions without an identity, each sent once", "acknowledged ≤ sum ≤ acknowledged and unknown, at every read", newCounter, false},
 	{"once", "additions with an identity, sent again until answered, and then again", "the sum is the number of additions; a repeat has the first answer", newOnce, false},
 	{"unique", "writes of documents that compete for the values of a unique index", "no value occurs twice; the index agrees with the keys", newUnique, false},
+	{"booking", "bookings that depend on a query for overlaps, with reminders that are deleted by key", "no bookings overlap; each has one reminder", newBooking, false},
 	{"stock", "purchases that decrement a bounded field and record an order", "nothing is oversold; stock and orders add up", newStock, false},
 	{"queue", "jobs that are delayed, released, redelivered and acknowledged with a write", "each job takes effect once, by its latest worker", newQueue, false},
 	{"watch", "writes, and watchers that move from node to node", "every revision, once, in order, complete, never before it is written or readable", newWatch, false},

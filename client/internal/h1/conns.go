@@ -112,21 +112,6 @@ func (cs *Conns) take(node *url.URL) *conn {
 	}
 }
 
-// Add dials one more idle connection to the node if the limit allows, even if some are idle already: they may
-// be too few for the next burst.
-func (cs *Conns) Add(node *url.URL) {
-	cs.mu.Lock()
-	c := cs.reserve(address{node.Scheme, node.Host})
-	cs.mu.Unlock()
-	switch {
-	case c == nil:
-	case c.connect(cs.ctx) != nil:
-		c.close()
-	default:
-		c.put()
-	}
-}
-
 // takeAny is take without checking that an idle connection is still usable.
 func (cs *Conns) takeAny(to address) *conn {
 	cs.mu.Lock()

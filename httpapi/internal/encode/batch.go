@@ -8,21 +8,16 @@ import (
 	"trivet/store"
 )
 
-// Batch writes the results of a batch in JSON. It calls result for an operation only after the previous result
-// is encoded.
-func (w *Writer) Batch(revision uint64, ops []*trivetpb.BatchOp, result func(i int) *trivetpb.Result) {
-	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
-	w.Buf.B = append(w.Buf.B, `,"results":[`...)
-	for i, op := range ops {
-		if i > 0 {
-			w.Buf.B = append(w.Buf.B, ',')
-		}
-		w.appendResult(op.Op, result(i), false)
-		if !w.Out.Spill() {
-			break
-		}
-	}
-	w.Buf.B = append(w.Buf.B, ']', '}', '\n')
+// Batch writes the results of a batch of n operations in JSON. It calls result to write each.
+func (w *Writer) Batch(revision uint64, n int, result func(i int)) {
+	w.Buf.B = append(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"results":`...)
+	w.appendEach(n, result)
+	w.Buf.B = append(w.Buf.B, '}', '\n')
+}
+
+// BatchResult writes one result of Batch.
+func (w *Writer) BatchResult(op *trivetpb.Op, result *trivetpb.Result) {
+	w.appendResult(op, result, false)
 }
 
 // BeginProtoBatch begins a BatchResponse. Its results follow one by one.

@@ -1,13 +1,10 @@
 package encode
 
 import (
-	"encoding/base64"
 	"strconv"
 	"strings"
 
-	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
-	"trivet/internal/protoout"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -64,48 +61,6 @@ func (w *Writer) Indexes(infos []store.IndexInfo) {
 
 // Index encodes an index's definition and state.
 func Index(info store.IndexInfo) []byte { return append(appendIndex(nil, info), '\n') }
-
-func (w *Writer) appendIndexPage(revision uint64, page store.IndexPage, count bool) {
-	w.Buf.B = append(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"items":`...)
-	form := w.Values
-	if form == JSONValues {
-		form = validDocuments // only valid documents have index entries, so they need no check
-	}
-	w.appendEach(len(page.Items), func(i int) { w.AppendItem(page.Items[i], form) })
-	if count {
-		w.Buf.B = AppendNumber(w.Buf.B, `,"count":`, page.Count)
-	}
-	if page.Next != nil {
-		w.Buf.B = appendNext(w.Buf.B, page.Next)
-	}
-	w.Buf.B = append(w.Buf.B, '}', '\n')
-}
-
-// appendProtoIndexPage appends a RangePage.
-func (w *Writer) appendProtoIndexPage(revision uint64, page store.IndexPage, count bool) {
-	w.Buf.B = protoout.Uint(w.Buf.B, pageRevision, revision)
-	for i := range page.Items {
-		if !roomFor(w, page.Items[i].Key, page.Items[i].Value, TextValues) {
-			return
-		}
-		if w.Buf.B = appendItemField(w.Buf.B, pageItems, &page.Items[i], false); !w.Out.Spill() {
-			return
-		}
-	}
-	if count {
-		w.Buf.B = protoout.Uint(w.Buf.B, pageCount, page.Count)
-	}
-	w.Buf.B = protoout.Content(w.Buf.B, pageNext, base64.RawURLEncoding.EncodeToString(page.Next))
-}
-
-// IndexPage writes the result of a query.
-func (w *Writer) IndexPage(revision uint64, page store.IndexPage, count bool) {
-	if w.MediaType == media.Protobuf {
-		w.appendProtoIndexPage(revision, page, count)
-	} else {
-		w.appendIndexPage(revision, page, count)
-	}
-}
 
 func (w *Writer) appendOmitted(name string, count uint64, keys []store.OmittedKey) {
 	w.appendFindings(name, count, len(keys), func(b []byte, i int) []byte {

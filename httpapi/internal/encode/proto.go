@@ -18,11 +18,11 @@ const (
 	frameType, frameRevision, frameEvents, frameItems, frameProblem = 1, 2, 3, 4, 5
 	eventItem, eventDeleted, eventExpired, eventPrev, eventEvicted  = 1, 2, 3, 4, 5
 
-	pageRevision, pageItems, pageCount, pageNext, pagePrefixes = 1, 2, 3, 4, 5
+	pageRevision, pageItems, pageCount, pageNext, pagePrefixes, pageCheck = 1, 2, 3, 4, 5, 6
 
-	resultRevision, resultGet, resultRange = 1, 5, 6
-	gotItem                                = 1
-	rangedItems, rangedCount, rangedMore   = 1, 2, 3
+	resultRevision, resultGet, resultRange, resultPage = 1, 5, 6, 20
+	gotItem                                            = 1
+	rangedItems, rangedCount, rangedMore               = 1, 2, 3
 )
 
 func sizeItem(it *store.Item, keysOnly bool) int {

@@ -48,7 +48,7 @@ func (w *Writer) Page(v *store.View, rq *request.Range) {
 		w.Buf.B = append(w.Buf.B, rq.NextCursor(v.Revision(), count, next)...)
 		w.Buf.B = append(w.Buf.B, '"')
 	}
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	w.Buf.B = append(appendCheck(w.Buf.B, rq.CheckOf(v, next)), '}', '\n')
 }
 
 // ProtoPage writes one page as a RangePage, the same page as Page.
@@ -82,6 +82,7 @@ func (w *Writer) ProtoPage(v *store.View, rq *request.Range) {
 	if next != nil {
 		w.Buf.B = protoout.Content(w.Buf.B, pageNext, rq.NextCursor(v.Revision(), count, next))
 	}
+	w.Buf.B = protoout.Content(w.Buf.B, pageCheck, rq.CheckOf(v, next).Check())
 }
 
 // InsertExpiry adds the fields expires_at and ttl to the JSON object at the end of b. It does nothing if unixMS

@@ -41,7 +41,7 @@ func (w *Writer) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn bool)
 	case problem != nil:
 		b = append(b, `,"problem":`...)
 		b = AppendProblem(b, problem)
-	case hasFields(res):
+	case hasFields(op, res):
 		w.Buf.B = append(b, ',')
 		w.appendResultFields(op, res)
 		b = appendRemaining(w.Buf.B, w.Out.RemainingMS(op, res))
@@ -62,8 +62,8 @@ func ResultStatus(res *trivetpb.Result, problem *trivetpb.Problem) int {
 }
 
 // hasFields reports whether appendResultFields appends anything for a successful result.
-func hasFields(res *trivetpb.Result) bool {
-	return res.Result != nil && (res.GetJob() == nil || len(res.GetJob().Id) > 0)
+func hasFields(op *trivetpb.Op, res *trivetpb.Result) bool {
+	return res.Result != nil && (res.GetJob() == nil || len(res.GetJob().Id) > 0 || len(op.GetJob().GetUnique()) > 0)
 }
 
 // appendResultFields appends the fields of a successful result, without braces and without the
@@ -88,13 +88,31 @@ func (w *Writer) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	case *trivetpb.Result_Patch:
 		w.Buf.B = appendPatch(w.Buf.B, r.Patch)
 	case *trivetpb.Result_Job:
-		w.Buf.B = strictjson.AppendBytes(w.Buf.B, "id", r.Job.Id)
-		if r.Job.Merged {
-			w.Buf.B = append(w.Buf.B, `,"merged":true`...)
-		}
+		w.Buf.B = appendJobResult(w.Buf.B, r.Job)
 	case *trivetpb.Result_Receive:
 		w.appendJobs(r.Receive.Jobs)
 	}
+}
+
+// appendJobResult appends the result of an enqueue, or of a deletion by a unique key.
+func appendJobResult(b []byte, r *trivetpb.JobResult) []byte {
+	if len(r.Id) == 0 {
+		if b = append(b, `"deleted":0`...); r.Deleted { // a number, as for keys
+			b[len(b)-1] = '1'
+		}
+		return strconv.AppendBool(append(b, `,"running":`...), r.Running)
+	}
+	b = strictjson.AppendBytes(b, "id", r.Id)
+	if r.Merged {
+		b = append(b, `,"merged":true`...)
+	}
+	if r.Deleted {
+		b = append(b, `,"replaced":true`...)
+	}
+	if r.Running {
+		b = append(b, `,"running":true`...)
+	}
+	return b
 }
 
 // appendPatch appends the result of a patch. Large sums are repeated as text, as in appendCounter.
@@ -189,7 +207,7 @@ func (w *Writer) Put(result *trivetpb.Result, remainingMS uint64) {
 // Result writes the result of a single operation.
 func (w *Writer) Result(op *trivetpb.Op, result *trivetpb.Result) {
 	w.Buf.B = append(w.Buf.B, '{')
-	if hasFields(result) {
+	if hasFields(op, result) {
 		w.appendResultFields(op, result)
 		w.Buf.B = append(w.Buf.B, ',')
 	}

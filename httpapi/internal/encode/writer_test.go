@@ -38,7 +38,7 @@ func TestWriterFlushesListsIncrementallyAndStopsOnWriteFailure(t *testing.T) {
 	for field, write := range map[string]func(*Writer){
 		"items": func(w *Writer) { w.Result(nil, ranged) },
 		"results": func(w *Writer) {
-			w.Batch(1, slices.Repeat([]*trivetpb.BatchOp{{}}, n), func(int) *trivetpb.Result { return &trivetpb.Result{} })
+			w.Batch(1, n, func(int) { w.BatchResult(nil, &trivetpb.Result{}) })
 		},
 		"keys64":     func(w *Writer) { w.Lease(&store.LeaseInfo{}, slices.Repeat([]string{"\xff"}, n), false) },
 		"leases":     func(w *Writer) { w.Leases(1, make([]store.LeaseInfo, n), true) },

@@ -73,6 +73,9 @@ func ProtoBatch(d *trivetpb.Decoder, data []byte) (*trivetpb.BatchRequest, *triv
 		if op.Op == nil {
 			op.Op = &trivetpb.Op{}
 		}
+		if op.Query != nil && (op.Op.Op != nil || len(op.Guards) > 0 || op.Seq != 0) {
+			return nil, Invalid("ops[%d]: a query takes no op, guards or seq", i)
+		}
 		if p := checkGuards(op.Guards); p != nil {
 			return nil, Invalid("ops[%d]: %s", i, p.Detail)
 		}

@@ -21,6 +21,16 @@ type form struct {
 // Body reads the JSON body of a request, and refuses one of more than maxBytes.
 type Body func(maxBytes int) ([]byte, *trivetpb.Problem)
 
+// BodyOf returns a Body that has already been read.
+func BodyOf(data []byte) Body {
+	return func(maxBytes int) ([]byte, *trivetpb.Problem) {
+		if len(data) > maxBytes {
+			return nil, TooLarge(maxBytes, "the document has more than %d bytes", maxBytes)
+		}
+		return data, nil
+	}
+}
+
 // decode returns which fields the body has. An empty body counts as an empty document.
 func (body Body) decode(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Problem) {
 	data, p := body(maxBytes)

@@ -16,7 +16,7 @@ type decoder struct {
 
 // conditionFields restrict when a write applies. A null there usually comes from a variable that lacks its value,
 // and treating it as an omission would make the write unconditional.
-var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique"}
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
 
 func newDecoder(document []byte) *decoder {
 	return &decoder{Decoder: strictjson.Decoder{Data: document, NotNull: conditionFields}}

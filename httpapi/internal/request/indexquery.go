@@ -27,11 +27,13 @@ const (
 	queryStartAfter
 	queryEndAt
 	queryPrefix
+	queryCheck
 )
 
 var indexQueryFields = []string{
 	queryEqual: "equal", queryStart: "start", queryEnd: "end", queryReverse: "reverse", queryLimit: "limit", queryAfter: "after",
 	queryIn: "in", queryOffset: "offset", queryCount: "count", queryStartAfter: "start_after", queryEndAt: "end_at", queryPrefix: "prefix",
+	queryCheck: "check",
 }
 
 // IndexQuery is a store.IndexQuery plus the options that control whether the response includes a count.
@@ -54,6 +56,8 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 			q.Offset, err = d.Uint(math.MaxInt64)
 		case queryCount:
 			q.Count, err = d.Bool()
+		case queryCheck:
+			q.Check, err = d.Bool()
 		case queryStart:
 			q.Start, err = d.document()
 		case queryEnd:

@@ -61,6 +61,9 @@ const (
 	fieldDead
 	fieldRefund
 	fieldUnique
+	fieldReplace
+	fieldIndex
+	fieldQuery
 )
 
 var opFields = []string{
@@ -77,6 +80,7 @@ var opFields = []string{
 	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldEvictable: "evictable", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
 	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund", fieldUnique: "unique",
+	fieldReplace: "replace", fieldIndex: "index", fieldQuery: "query",
 }
 
 var (
@@ -97,17 +101,18 @@ var opForms = map[string]strictjson.FieldSet{
 	"delete": strictjson.Fields(fieldOp, fieldPrev, fieldAll) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | itemOptionFields,
+	"query":  strictjson.Fields(fieldOp, fieldIndex, fieldQuery),
 	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | batchWriteFields,
 	"txn":    strictjson.Fields(fieldOp, fieldIf, fieldThen, fieldElse) | batchWriteFields,
 	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | batchWriteFields,
 	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | batchWriteFields,
 
-	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup, fieldUnique) | valueFields | batchWriteFields,
+	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup, fieldUnique, fieldReplace) | valueFields | batchWriteFields,
 	"ack":        jobFields | strictjson.Fields(fieldReceipt) | batchWriteFields,
 	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay, fieldError, fieldDead, fieldRefund) | batchWriteFields,
 	"extend":     jobFields | strictjson.Fields(fieldReceipt) | batchWriteFields,
 	"retry":      jobFields | batchWriteFields,
-	"delete_job": jobFields | batchWriteFields,
+	"delete_job": jobFields | strictjson.Fields(fieldUnique) | batchWriteFields,
 }
 
 // opValues holds the decoded fields of an operation, which may come in any order.
@@ -125,7 +130,8 @@ type opValues struct {
 	queue, id, receipt           []byte
 	group, unique, failure       []byte
 	delayMS, runAtMS             uint64
-	dead, refund                 bool
+	dead, refund, replace        bool
+	index, query                 []byte
 	// ranged and txn are pointers, so that other kinds of operation do not pay for their size.
 	ranged *trivetpb.RangeOp
 	txn    *trivetpb.TxnOp
@@ -154,6 +160,9 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 	}
 	if into != nil {
 		into.Guards, into.Seq = v.guards, v.seq
+		if v.op == "query" {
+			into.Query = &trivetpb.Query{Index: string(v.index), Json: v.query}
+		}
 	}
 	return op, nil
 }
@@ -219,6 +228,12 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		if v.unique, err = d.Raw(); err == nil && len(v.unique) == 0 {
 			err = d.Fail("is empty: give it a value, or omit the field")
 		}
+	case fieldReplace:
+		v.replace, err = d.Bool()
+	case fieldIndex:
+		v.index, err = d.Raw()
+	case fieldQuery:
+		v.query, err = d.document()
 	case fieldError:
 		v.failure, err = d.Raw()
 	case fieldDead:
@@ -297,6 +312,14 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: key}}}, ""
 	case "range":
 		return v.buildRange(seen)
+	case "query":
+		if inTxn {
+			return nil, `a transaction cannot query an index: query with "check":true first, and compare the result's check as "unchanged"`
+		}
+		if missing := form &^ seen; missing != 0 {
+			return nil, "field " + missing.First(opFields) + " is missing"
+		}
+		return &trivetpb.Op{}, ""
 	case "add":
 		if !seen.Has(fieldDelta) {
 			return nil, "field delta is missing"

@@ -20,16 +20,19 @@ var jobActions = map[string]trivetpb.JobOp_Action{
 // buildQueueOp returns an enqueue or one of jobActions, or an error text if fields are missing or conflict.
 func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	required := opForms[v.op] & strictjson.Fields(fieldQueue, fieldID, fieldReceipt)
+	if v.op == "delete_job" && seen.Has(fieldUnique) {
+		required = strictjson.Fields(fieldQueue)
+	}
 	if missing := required &^ seen; missing != 0 {
 		return nil, "field " + missing.First(opFields) + " is missing"
 	}
 	if action, ok := jobActions[v.op]; ok {
-		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Receipt: v.receipt, DelayMs: v.delayMS, Dead: v.dead, Refund: v.refund}
+		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Unique: v.unique, Receipt: v.receipt, DelayMs: v.delayMS, Dead: v.dead, Refund: v.refund}
 		job.Error = v.failure[:min(len(v.failure), store.MaxJobErrorBytes)]
 		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
 	}
 	value, wrong := v.value(seen)
-	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group, Unique: v.unique}
+	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group, Unique: v.unique, Replace: v.replace}
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
 }
 
@@ -39,6 +42,9 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 func QueueOp(kind, queue, id string, maxBytes int, body Body) (*trivetpb.Op, *trivetpb.Problem) {
 	inPath := opForms[kind] & jobFields
 	inBody := opForms[kind] &^ inPath &^ batchOnly
+	if inPath.Has(fieldID) {
+		inBody &^= strictjson.Fields(fieldUnique)
+	}
 	if inBody&(valueFields|strictjson.Fields(fieldError)) == 0 {
 		maxBytes = SmallDocumentBytes
 	}

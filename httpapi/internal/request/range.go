@@ -25,6 +25,8 @@ type Range struct {
 	Limit               int
 	reverse             bool
 	KeysOnly, CountOnly bool
+	// check requests the page's check; see CheckOf.
+	check bool
 	// Expiry adds expires_at and ttl to the items of a stream.
 	Expiry bool
 	// Revision is the revision to read at, or 0 for the current revision.
@@ -48,7 +50,7 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	for _, flag := range []struct {
 		name string
 		into *bool
-	}{{"keys_only", &rq.KeysOnly}, {"count_only", &rq.CountOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.Expiry}} {
+	}{{"keys_only", &rq.KeysOnly}, {"count_only", &rq.CountOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.Expiry}, {"check", &rq.check}} {
 		if *flag.into, p = q.Bool(flag.name); p != nil {
 			return
 		}
@@ -83,6 +85,9 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	}
 	if !stream && rq.Expiry {
 		return rq, Invalid("expiry requires a stream: send Accept: %s", media.NDJSON)
+	}
+	if stream && rq.check {
+		return rq, Invalid("check cannot be used with a stream, which has no pages")
 	}
 	if stream && rq.CountOnly {
 		return rq, Invalid("count_only cannot be used with a stream")
@@ -219,12 +224,61 @@ func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
 	return v.Count(rq.Keys)
 }
 
+// TooLargeToCheck returns a problem if the request is for a check, and its page could cover more keys than a check may.
+func (rq *Range) TooLargeToCheck(v *store.View) *trivetpb.Problem {
+	if rq.check && (rq.CountOnly || rq.Delimiter != nil) && v.Count(rq.from) > store.MaxCheckedKeys {
+		return store.TooManyToCheck()
+	}
+	return nil
+}
+
+// CheckOf returns the check of a page that ended at the position next, or nil if none was requested.
+func (rq *Range) CheckOf(v *store.View, next []byte) *trivetpb.Compare {
+	if !rq.check {
+		return nil
+	}
+	covered := rq.from
+	if next != nil && rq.reverse {
+		covered = &trivetpb.KeyRange{Start: next, End: covered.End}
+	} else if next != nil {
+		covered = &trivetpb.KeyRange{Start: covered.Start, End: next}
+	}
+	check, _ := v.Observe(covered) // TooLargeToCheck has passed
+	return check
+}
+
 // Walk calls visit with each remaining item of the range, in order. Items with a common prefix are
 // replaced by a single call with that prefix and the first of them. If visit returns false, Walk stops and returns the
 // position of the item that was not accepted. At the end of the range it returns nil.
 func (rq *Range) Walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
-	from := rq.from
-	for from != nil {
+	if !rq.check {
+		return rq.walk(v, visit)
+	}
+	// A checked page ends directly after its last item, so that a new key between two pages concerns only the second.
+	var last string
+	var group []byte
+	next = rq.walk(v, func(it store.Item, prefix []byte) bool {
+		more := visit(it, prefix)
+		if more {
+			last, group = it.Key, prefix
+		}
+		return more
+	})
+	switch {
+	case next == nil || last == "":
+		return next
+	case group != nil && rq.reverse:
+		return group
+	case group != nil:
+		return store.PrefixRange(group).End
+	case rq.reverse:
+		return []byte(last)
+	}
+	return append([]byte(last), 0)
+}
+
+func (rq *Range) walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
+	for from := rq.from; from != nil; {
 		from, next = rq.walkTo(v, from, visit)
 	}
 	return next

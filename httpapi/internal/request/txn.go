@@ -82,12 +82,13 @@ const (
 	cmpValue64
 	cmpJSON
 	cmpField
+	cmpUnchanged
 )
 
 var cmpFields = []string{
 	cmpKey: "key", cmpKey64: "key64", cmpPrefix: "prefix", cmpPrefix64: "prefix64",
 	cmpTarget: "target", cmpOp: "op", cmpNumber: "number", cmpValue: "value", cmpValue64: "value64",
-	cmpJSON: "json", cmpField: "field",
+	cmpJSON: "json", cmpField: "field", cmpUnchanged: "unchanged",
 }
 
 var cmpTargets = map[string]trivetpb.Compare_Target{
@@ -121,6 +122,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	at := d.Pos
 	cmp, hexadecimal := &trivetpb.Compare{}, false
 	var document []byte
+	var check *trivetpb.Compare
 	seen, err := d.Object(cmpFields, func(place int) (err *strictjson.Error) {
 		switch place {
 		case cmpKey:
@@ -150,11 +152,21 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 			document, err = d.document()
 		case cmpField:
 			cmp.Field, err = d.Text()
+		case cmpUnchanged:
+			var text string
+			if text, err = d.Text(); err == nil {
+				if check = trivetpb.ParseCheck(text); check == nil {
+					err = d.Fail(`must be the "check" of a query or a listing that asked for one`)
+				}
+			}
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	if seen == strictjson.Fields(cmpUnchanged) {
+		return check, nil
 	}
 	if isNull(document) && !needsDocument(cmp, seen) {
 		seen &^= strictjson.Fields(cmpJSON)
@@ -191,6 +203,8 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	ofValue := cmp.Target == trivetpb.Compare_VALUE
 	testsNull := cmp.Relation == trivetpb.Compare_IS_NULL || cmp.Relation == trivetpb.Compare_IS_NOT_NULL
 	switch which := seen & strictjson.Fields(cmpKey, cmpKey64, cmpPrefix, cmpPrefix64); {
+	case seen.Has(cmpUnchanged):
+		return "field unchanged cannot be combined with other fields: give each comparison its own object"
 	case which == 0:
 		return "field key or prefix is missing"
 	case which&(which-1) != 0:

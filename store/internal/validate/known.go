@@ -266,7 +266,7 @@ func knownCompare(c *trivetpb.Compare) error {
 	switch {
 	case c == nil:
 		return errEmpty
-	case c.HasUnknown(), c.Range != nil && HasUnknown(c.Range):
+	case c.HasUnknown(), c.Range != nil && HasUnknown(c.Range), c.Unchanged != nil && AnyUnknown(c.Unchanged.ProtoReflect()):
 		return errField
 	case c.Target < 0 || c.Target > trivetpb.Compare_TIME,
 		c.Relation < 0 || c.Relation > trivetpb.Compare_IS_NOT_NULL:

@@ -1,0 +1,114 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+)
+
+type seat struct{ Row int }
+
+// Each way to read through a Tx must limit a row to three seats, however many updates race.
+func TestUpdatesThatDependOnAQueryOrListAreSerializable(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	for name, count := range map[string]func(*client.Tx, client.View[seat], string) (int, error){
+		"query": func(tx *client.Tx, seats client.View[seat], index string) (n int, _ error) {
+			for _, err := range seats.In(tx).Query(index, client.Query{Equal: []any{1}}) {
+				if n++; err != nil {
+					return 0, err
+				}
+			}
+			return n, nil
+		},
+		"page": func(tx *client.Tx, seats client.View[seat], index string) (int, error) {
+			page, err := seats.In(tx).QueryPage(index, client.Query{Limit: 1, Count: true})
+			return int(page.Count), err
+		},
+		"list": func(tx *client.Tx, seats client.View[seat], _ string) (n int, _ error) {
+			for _, err := range seats.In(tx).List(client.Reverse()) {
+				if n++; err != nil {
+					return 0, err
+				}
+			}
+			return n, nil
+		},
+		"count": func(tx *client.Tx, _ client.View[seat], index string) (int, error) {
+			n, err := tx.Count(client.Prefix(index + "/"))
+			return int(n), err
+		},
+	} {
+		seats, errFull := client.JSON[seat](c, name+"/"), errors.New("the row is full")
+		require.NoError(t, c.DeclareIndex(ctx, name, client.IndexSpec{Prefix: name + "/", Fields: []client.IndexField{{Field: "/Row", Type: client.IndexDecimal}}}))
+		var racers sync.WaitGroup
+		errs := make([]error, 12)
+		for i := range errs {
+			racers.Go(func() {
+				_, errs[i] = c.Update(ctx, func(tx *client.Tx) error {
+					if n, err := count(tx, seats, name); err != nil || n >= 3 {
+						return errors.Join(err, errFull)
+					}
+					return seats.In(tx).Put(fmt.Sprint(i), seat{Row: 1})
+				})
+			})
+		}
+		racers.Wait()
+		booked := 0
+		for _, err := range errs {
+			if err == nil {
+				booked++
+			} else {
+				require.EqualError(t, err, errFull.Error(), name)
+			}
+		}
+		require.Equal(t, 3, booked, name)
+	}
+}
+
+func TestAnUpdateWritesNothingAfterAReadThatCannotBeChecked(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	for name, read := range map[string]func(*client.Tx){
+		"a missing index":  func(tx *client.Tx) { _, _ = tx.QueryPage("missing", client.Query{}) },
+		"its own put":      func(tx *client.Tx) { _, _ = tx.Count(client.Prefix("a/")) },
+		"its own deletion": func(tx *client.Tx) { _, _ = tx.Count(client.Prefix("b/1")) },
+		"a past revision": func(tx *client.Tx) {
+			tx.List(client.Prefix("c/"), client.AtRevision(1))(func(client.Item, error) bool { return true })
+		},
+		"an unrelated list": nil,
+	} {
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			require.NoError(t, tx.Do(client.OpPut("a/"+name, nil), client.OpDeleteRange(client.Prefix("b/"))))
+			if read == nil {
+				_, err := tx.Count(client.Between("a0", "b/"))
+				return err
+			}
+			read(tx)
+			return nil
+		})
+		_, missing := c.Get(ctx, "a/"+name)
+		require.Equal(t, []bool{read != nil, read != nil}, []bool{err != nil, errors.Is(missing, client.ErrNotFound)}, name)
+	}
+}
+
+func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	q := c.Queue("reminders")
+	commit := func(op client.Op) client.OpResult {
+		result, err := c.Txn().Then(op).Commit(ctx)
+		require.NoError(t, err)
+		return result.Results[0]
+	}
+	require.False(t, commit(q.OpEnqueue([]byte("old"), client.Unique("b1"), client.Replace())).Enqueue.Replaced)
+	require.True(t, commit(q.OpEnqueue([]byte("new"), client.Unique("b1"), client.Replace())).Enqueue.Replaced)
+	job, err := q.Receive(ctx)
+	require.NoError(t, err)
+	require.Equal(t, "new", string(job.Value()))
+	require.Equal(t, &client.DeleteUniqueResult{Running: true}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
+	require.NoError(t, job.Release(ctx))
+	require.Equal(t, &client.DeleteUniqueResult{Deleted: true}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
+	require.Equal(t, &client.DeleteUniqueResult{}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
+}

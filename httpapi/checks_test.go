@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+type checkedPage struct {
+	Items []struct {
+		Key         string
+		ModRevision uint64 `json:"mod_revision"`
+	}
+	Prefixes    []string
+	Next, Check string
+}
+
+func ifUnchanged(checks ...string) (txn string) {
+	for _, check := range checks {
+		txn += fmt.Sprintf(`,{"unchanged":%q}`, check)
+	}
+	return `{"if":[` + txn[1:] + `],"then":[{"op":"put","key":"done","value":""}]}`
+}
+
+func TestAWriteDependsOnAQuery(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
+	const query = `{"equal":["book"],"start":10,"end":20,"check":true}`
+	var page checkedPage
+	d.expect("POST /v1/indexes/price/query", query, 200, `"items":[],"check":"`).loosely(t, &page)
+	d.expect("POST /v1/batch", `{"ops":[{"op":"query","index":"price","query":`+query+`}]}`, 200, `"items":[],"check":"`+page.Check)
+
+	d.node.put(t, "items/1", `{"kind":"book","price":20}`, "items/2", `{"kind":"pen","price":15}`)
+	d.expect("POST /v1/txn", ifUnchanged(page.Check), 200, `"succeeded":true`)
+	d.node.put(t, "items/3", `{"kind":"book","price":10}`)
+	d.expect("POST /v1/txn", ifUnchanged(page.Check), 200, `"succeeded":false`)
+
+	for _, check := range []string{`""`, `null`, `"AAAA"`, `"!"`, `"CgFr"`, fmt.Sprintf(`%q,"key":"k"`, page.Check)} {
+		d.expect("POST /v1/txn", `{"if":[{"unchanged":`+check+`}]}`, 400, "unchanged")
+	}
+	d.expect("POST /v1/txn", `{"then":[{"op":"query","index":"price","query":{}}]}`, 400, "unchanged")
+}
+
+// The first page's check must fail exactly if that page differs, and all pages together must notice any change.
+func TestTheChecksOfAListingCoverItsPagesAndNothingElse(t *testing.T) {
+	d, r := newDataServer(t, Config{}), rand.New(rand.NewPCG(12, 2))
+	list := func(query string) (page checkedPage) {
+		d.expect("GET /v1/kv?prefix=k/&check=true&"+query, "", 200, "").loosely(t, &page)
+		return page
+	}
+	for range 200 {
+		query := fmt.Sprintf("reverse=%v&limit=%d", r.IntN(2) == 0, 1+r.IntN(4))
+		grouped := r.IntN(3) == 0
+		if grouped {
+			query += "&delimiter=/"
+		}
+		first := list(query)
+		checks := []string{first.Check}
+		for page := first; page.Next != ""; checks = append(checks, page.Check) {
+			page = list(query + "&cursor=" + page.Next)
+		}
+		d.node.put(t, "other", "")
+		d.expect("POST /v1/txn", ifUnchanged(checks...), 200, `"succeeded":true`)
+
+		whole, key := list(""), fmt.Sprintf("k/%d%s", r.IntN(5), []string{"", "/a", "/b"}[r.IntN(3)])
+		require.Less(t, d.do([]string{"PUT", "DELETE"}[r.IntN(2)], "/v1/kv/"+key, "").status, 300)
+		d.expect("POST /v1/txn", ifUnchanged(checks...), 200, fmt.Sprint(`"succeeded":`, slices.Equal(whole.Items, list("").Items)))
+		if again := list(query); !grouped && first.Next != "" {
+			d.expect("POST /v1/txn", ifUnchanged(first.Check), 200, fmt.Sprint(`"succeeded":`, slices.Equal(first.Items, again.Items)))
+		}
+	}
+}
+
+func TestQueriesInABatchSucceedAndFailIndependently(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
+	d.node.put(t, "items/1", `{"kind":"book","price":1}`, "items/2", `{"kind":"book","price":2}`)
+	d.expect("POST /v1/batch?values=json", `{"ops":[
+		{"op":"query","index":"missing","query":{}},
+		{"op":"query","index":"price","query":{"limit":1,"count":true}},
+		{"op":"put","key":"k","value":""},
+		{"op":"query","index":"price","query":{"after":"!"}},
+		{"op":"get","key":"items/2"},
+		{"op":"query","index":"price","query":{"equal":[1]}},
+		{"op":"query","index":"price","query":{"equal":["pen"]}}]}`, 200,
+		`[{"status":404,…{"status":200,"revision":…"items":[{"key":"items/1","json":{…"count":2,"next":"…{"status":201,…{"status":400,…"key":"items/2"…{"status":400,…"items":[]}]`)
+}
+
+func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {
+	d := newDataServer(t, Config{})
+	const cancel = `{"then":[{"op":"delete_job","queue":"q","unique":"u"}]}`
+	d.expect("POST /v1/txn", cancel, 200, `{"status":200,"deleted":0,"running":false}`)
+	require.NotContains(t, d.expect("POST /v1/queues/q/jobs", `{"json":1,"unique":"u","replace":true,"delay":"1h"}`, 201, "").body, "replaced")
+	d.expect("POST /v1/queues/q/jobs", `{"json":2,"unique":"u","replace":true}`, 201, `"replaced":true`)
+	d.expect("POST /v1/queues/q/receive?values=json", `{"limit":2}`, 200, `"json":2`)
+	d.expect("POST /v1/queues/q/jobs", `{"json":3,"unique":"u","replace":true}`, 201, `"running":true`)
+	d.expect("POST /v1/txn", cancel, 200, `"deleted":1,"running":true`)
+	d.expect("GET /v1/queues/q", "", 200, `"ready":0,"in_flight":1,"delayed":0`)
+
+	d.expect("POST /v1/queues/q/jobs", `{"json":1,"replace":true}`, 400, "unique key")
+	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q","unique":"u","id":"1"}]}`, 400, "instead of an ID")
+	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q"}]}`, 400, "id is missing")
+}
