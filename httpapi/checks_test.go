@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/access"
+	"trivet/internal/trivetpb"
 )
 
 type checkedPage struct {
@@ -103,4 +106,25 @@ func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {
 	d.expect("POST /v1/queues/q/jobs", `{"json":1,"replace":true}`, 400, "unique key")
 	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q","unique":"u","id":"1"}]}`, 400, "instead of an ID")
 	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q"}]}`, 400, "id is missing")
+}
+
+func TestChecksAndReplacementsNeedTheirPermissions(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
+	d.expect("PUT /v1/indexes/email", emailIndex, 202, "")
+	var prices, emails, users checkedPage
+	d.expect("POST /v1/indexes/price/query", `{"check":true}`, 200, "").loosely(t, &prices)
+	d.expect("POST /v1/indexes/email/query", `{"check":true}`, 200, "").loosely(t, &emails)
+	d.expect("GET /v1/kv?prefix=users/&check=true", "", 200, "").loosely(t, &users)
+	token := d.node.withToken(t, 0, &trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{
+		rule(access.Keys, "items/", access.Read), rule(access.Keys, "done", access.Write), rule(access.Enqueue, "q", access.Write),
+	}})
+	d.expect("POST /v1/txn", ifUnchanged(prices.Check), 200, `"succeeded":true`, token)
+	d.expect("POST /v1/txn", ifUnchanged(emails.Check), 403, "", token)
+	d.expect("POST /v1/txn", ifUnchanged(users.Check), 403, "", token)
+	d.expect("POST /v1/batch", `{"ops":[{"op":"query","index":"email","query":{}},{"op":"query","index":"price","query":{}}]}`, 200, `[{"status":403,…{"status":200,`, token)
+
+	d.expect("POST /v1/queues/q/jobs", `{"json":1,"unique":"u"}`, 201, "", token)
+	d.expect("POST /v1/queues/q/jobs", `{"json":1,"unique":"u","replace":true}`, 403, "", token)
+	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q","unique":"u"}]}`, 403, "", token)
 }

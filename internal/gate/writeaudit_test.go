@@ -61,10 +61,10 @@ func (n *lossyNode) Propose(ctx context.Context, commands []*trivetpb.Command) (
 }
 
 type record struct {
-	Time, Level, Msg, Node, Remote, Op, Outcome, Queue, Job string
-	Key, Prefix, Start, End                                 *string
-	Revision, Keys, Lease                                   uint64
-	Replayed                                                bool
+	Time, Level, Msg, Node, Remote, Op, Outcome, Queue, Job, Unique string
+	Key, Prefix, Start, End                                         *string
+	Revision, Keys, Lease                                           uint64
+	Replayed                                                        bool
 }
 
 // names reports whether the record can explain a change of the key.
@@ -204,7 +204,11 @@ func (s *auditSite) op(depth int) *trivetpb.Op {
 		keys := pick(s, store.PrefixRange(key), &trivetpb.KeyRange{Start: key, End: []byte(s.key())}, &trivetpb.KeyRange{Start: key})
 		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: keys}}}
 	case 6:
-		return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: []byte(pick(s, "on", "off")), Value: []byte("SECRET"), Unique: pick(s, nil, []byte("u"))}}}
+		queue, unique := []byte(pick(s, "on", "off")), pick(s, nil, []byte("u"))
+		if s.IntN(4) == 0 {
+			return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: &trivetpb.JobOp{Action: trivetpb.JobOp_DELETE, Queue: queue, Unique: unique}}}
+		}
+		return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: queue, Value: []byte("SECRET"), Unique: unique, Replace: s.IntN(4) == 0}}}
 	}
 	return &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{
 		If:   []*trivetpb.Compare{{Key: key, Target: trivetpb.Compare_VERSION}},
