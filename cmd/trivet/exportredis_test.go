@@ -168,9 +168,17 @@ func TestRedisExportFailsIfAnotherServerTakesOver(t *testing.T) {
 	require.Error(t, err, "exported %d different rows of 1200", len(slices.Compact(slices.Sorted(strings.Lines(out)))))
 	require.Contains(t, stderr, "Redis has restarted")
 
+	// Without INFO, the script could not notice the takeover.
 	second.do("ACL SETUSER default -info")
-	_, stderr, err = second.export("k:*")
-	require.NoError(t, err, "a user who may not run INFO can export: %s", stderr)
+	out, stderr, err = second.export("k:*")
+	require.Error(t, err)
+	require.Empty(t, out)
+	require.Contains(t, stderr, "allow the Redis user to run INFO")
+
+	second.do("ACL SETUSER default +info")
+	out, stderr, err = second.export("k:*")
+	require.NoError(t, err, stderr)
+	require.Equal(t, 1200, strings.Count(out, "\n"))
 }
 
 func TestRedisExportWarnsIfNoKeyMatches(t *testing.T) {
