@@ -1,6 +1,7 @@
 # /mnt/backups is a folder here, and a backup goes on in the background. There is no bucket: what goes there is only
 # asked for its flags.
 verified() { ls backups/*/checks/*.verified; }
+encrypted() { ls backups/*/full/*.age; }
 
 trivet() {
   set -- "${@//"/mnt/backups"/"$PWD/backups"}"
@@ -11,6 +12,8 @@ trivet() {
       TRIVET_EVERY=1s command trivet "$@" >>archiver.log 2>&1 &
       archiver=$!
       soon verified
+      # The target is not empty, so only a new snapshot shows that this process has started, and handles SIGTERM.
+      [[ $* != *--age-recipient* ]] || soon encrypted
       ;;
     *) command trivet "$@" ;;
   esac
