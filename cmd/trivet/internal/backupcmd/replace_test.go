@@ -174,11 +174,11 @@ func TestRestoreDoesNotBringBackRevokedTokens(t *testing.T) {
 
 func TestKeysThatExpireOnRestoreCanBeExportedAtThePrintedRevision(t *testing.T) {
 	s := newSite(t)
-	notice := regexp.MustCompile(`trivet export PREFIX --leased --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
+	notice := regexp.MustCompile(`trivet export PREFIX (.*--revision \d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
 	require.NotNil(t, notice)
 	rows, _ := s.must(loadcmd.NewExport(), "a")
 	require.Empty(t, rows)
-	rows, stderr := s.must(loadcmd.NewExport(), "a", "--revision", notice[1])
+	rows, stderr := s.must(loadcmd.NewExport(), append([]string{"a"}, strings.Fields(notice[1])...)...)
 	require.Equal(t, `{"trivet_key":"a","trivet_value":""}`+"\n", rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key")
 }
@@ -196,7 +196,10 @@ func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 	last, err := s.Put(ctx, "d", []byte(`{"new":2}`))
 	require.NoError(t, err)
 	at := fmt.Sprint(revision)
-	rows, stderr := s.must(loadcmd.NewExport(), "", "--revision", at, "--format", "csv")
+	status, stderr := clitest.Execute(t, loadcmd.NewExport(), nil, io.Discard, "", "--revision", at, "--endpoints", s.endpoint)
+	require.NotZero(t, status)
+	require.Contains(t, stderr, `the history lacks the expiry of "b"`)
+	rows, stderr := s.must(loadcmd.NewExport(), "", "--revision", at, "--leased", "--format", "csv")
 	require.NotContains(t, rows, "new")
 	require.Regexp(t, `\n"a",".+","'=1","1h0m0s"\s+"b",,"'=1",\s+"c",".+","'=1","1h0m0s"\s+$`, rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key ")

@@ -97,6 +97,8 @@ type export struct {
 	c      *client.Client
 	// leased allows keys, in an export of an earlier revision, whose expiry time is no longer known.
 	leased bool
+	// undated counts those keys in the latest pass.
+	undated int64
 }
 
 // findColumns sets the output columns to the selected ones. If none are selected, a CSV export takes an extra
@@ -148,6 +150,9 @@ func (e *export) run(ctx context.Context) error {
 	if unused := e.w.Unused(); e.w.Selected && s.Total > 0 && len(unused) > 0 {
 		e.log.printf("warning: no document has the columns %q", unused)
 	}
+	if e.undated > 0 {
+		e.log.printf("left out the expiry time of %s that expired or changed after that revision", cli.Plural(e.undated, "key"))
+	}
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", cli.Plural(e.w.Marked, "cell"))
 	}
@@ -167,6 +172,7 @@ func (e *export) run(ctx context.Context) error {
 // looks up their TTLs concurrently before it visits them.
 func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
 	s := e.source
+	e.undated = 0
 	var batch []kvfile.Pair
 	batchBytes := 0
 	flush := func() error {
@@ -205,6 +211,8 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 			p.Lease = it.Lease
 		case !e.leased:
 			return fmt.Errorf("the history lacks the expiry of %.200q, so a load would make it permanent, and a delayed job would never run: use trivet restore --prefix with a backup, or accept that with --leased", p.Key)
+		default:
+			e.undated++
 		}
 		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)
 		if batch[0].Lease == 0 || len(batch) == lookupRows || batchBytes >= lookupBytes {
