@@ -17,15 +17,13 @@ import (
 
 // GET /v1/activity shows recent load without a monitoring system. Each member keeps ten minutes of two-second
 // samples, aligned to the wall clock. The member that serves the request aggregates the samples of all members
-// (activitysum.go).
+// (activitysum.go), and derives events from them (activityevents.go).
 
 const (
 	activityStep = 2 * time.Second
 	activityKept = 300 // the number of samples that a member keeps
 	// maxActivities limits concurrent activity requests, because each one queries all members.
 	maxActivities = 16
-	// silentAfter is how long after the leader's last contact a member is reported as silent.
-	silentAfter = 4 * time.Second
 	// eventContext is how far before the requested interval samples are fetched, in order to detect events.
 	eventContext = 20 * time.Second
 )
@@ -39,6 +37,8 @@ type activity struct {
 	// writes and reads are latency histograms of short requests. errors counts all 5xx responses.
 	writes, reads [17]atomic.Uint64
 	errors        atomic.Uint64
+	// batched counts the reads that shared the AwaitRead of another in their batch, which the Node counts only once.
+	batched atomic.Uint64
 
 	mu      sync.Mutex
 	samples []*trivetpb.ActivitySample // each is immutable once added
@@ -61,6 +61,13 @@ func (a *activity) count(c *call) {
 	times[i].Add(1)
 }
 
+// countBatch records the reads of a batch, unless they have failed with a problem.
+func (a *activity) countBatch(reads int, p *trivetpb.Problem) {
+	if p == nil && reads > 1 {
+		a.batched.Add(uint64(reads - 1))
+	}
+}
+
 // totals is a snapshot of the cumulative counters.
 type totals struct {
 	reads, writes, errors uint64
@@ -68,6 +75,7 @@ type totals struct {
 }
 
 func (a *activity) totals(s *raftnode.Stats) (t totals) {
+	t.reads = a.batched.Load()
 	for _, n := range s.Reads {
 		t.reads += n
 	}
@@ -82,6 +90,7 @@ func (a *activity) totals(s *raftnode.Stats) (t totals) {
 func (s *Server) recordActivity() {
 	stats := s.node.Stats()
 	before := s.activity.totals(&stats)
+	var peers peerWatch
 	for {
 		now := time.Now()
 		end := now.Truncate(activityStep).Add(activityStep)
@@ -92,9 +101,14 @@ func (s *Server) recordActivity() {
 			timer.Stop()
 			return
 		}
+		heard, silent := peers.observe(s.life, s.node)
+		if time.Since(end) > activityStep {
+			continue // the process was paused, and does not know what held at the end of the step
+		}
 		stats = s.node.Stats()
 		after := s.activity.totals(&stats)
 		sample := sampleOf(end, &before, &after, &stats, s.node.Store().Revision())
+		sample.Heard, sample.Silent = heard, silent
 		sample.AcceptsConnections = s.sampleConnLimit()
 		s.activity.add(sample)
 		s.judgeConnLimit()
@@ -105,16 +119,12 @@ func (s *Server) recordActivity() {
 func sampleOf(end time.Time, before, after *totals, stats *raftnode.Stats, revision uint64) *trivetpb.ActivitySample {
 	sample := &trivetpb.ActivitySample{
 		Time: uint64(end.UnixMilli()), Revision: revision, Leads: stats.Leading, Term: stats.Term,
+		Leader: stats.Leader, Leaderless: !stats.HasLeader, HandedOver: stats.HandedOver,
 		Reads: after.reads - before.reads, Writes: after.writes - before.writes, Errors: after.errors - before.errors,
 	}
 	for i := range after.readTimes {
 		sample.ReadTimes = append(sample.ReadTimes, after.readTimes[i]-before.readTimes[i])
 		sample.WriteTimes = append(sample.WriteTimes, after.writeTimes[i]-before.writeTimes[i])
-	}
-	for _, p := range stats.Peers {
-		if p.LastContact > silentAfter {
-			sample.Silent = append(sample.Silent, p.ID)
-		}
 	}
 	return sample
 }
@@ -153,13 +163,13 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	defer s.activities.Release(c.name(), 1)
 	// An event is a change from the preceding samples, so fetch those too.
 	from := since - min(since, uint64(eventContext.Milliseconds()))
-	members := s.node.Activity(c.begin(), from)
-	members[s.node.ID()] = s.activity.after(from)
 	// Omit the newest samples. Other members may not have taken theirs yet, and the client will not ask for
 	// that time again.
 	settled := uint64(time.Now().Add(-activityStep / 2).UnixMilli())
+	members := s.node.Activity(c.begin(), from)
+	members[s.node.ID()] = s.activity.after(from)
 	doc, stored := sumUp(members, since, settled), s.node.Store().Stats()
-	doc.Stored = storedNow{stored.Quota(), stored.Bytes, stored.Leases, stored.Locks, stored.Sessions}
+	doc.Stored = storedNow{stored.Quota(), stored.Bytes - stored.RetryBytes, stored.Leases, stored.Locks, stored.Sessions}
 	body, err := json.Marshal(doc)
 	if err != nil {
 		return s.problemOf(err, false)

@@ -23,13 +23,13 @@ func buckets(at int, n uint64) []uint64 {
 func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{
 		"n1": {
-			{Time: 2000, Reads: 2, Writes: 4, ReadTimes: buckets(2, 100), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 7},
+			{Time: 2000, Reads: 2, Writes: 4, ReadTimes: buckets(2, 100), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 7, Heard: []string{"n3"}},
 			{Time: 4000, Reads: 4, ReadTimes: buckets(2, 99), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 8, Silent: []string{"n3"}},
 		},
 		"n2": {
-			{Time: 4000, Reads: 6, Errors: 2, ReadTimes: buckets(9, 1), WriteTimes: buckets(0, 0), Revision: 7},
-			{Time: 6000, Leads: true, Term: 4, Silent: []string{"n1"}},
-			{Time: 8000, Reads: 999, Leads: true, Term: 4},
+			{Time: 4000, Reads: 6, Errors: 2, ReadTimes: buckets(9, 1), WriteTimes: buckets(0, 0), Revision: 7, Heard: []string{"n1"}},
+			{Time: 6000, Leads: true, Term: 4, Silent: []string{"n1"}, Heard: []string{"n3"}},
+			{Time: 8000, Reads: 999, Leads: true, Term: 4, Heard: []string{"n1", "n3"}},
 		},
 	}
 	doc := sumUp(members, 0, 7000)
@@ -50,19 +50,19 @@ func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	require.Equal(t, []any{nil, 3.0, 0.0}, rates(doc.Nodes["n2"].Reads))
 	require.Equal(t, []any{0.75, 0.75, nil}, rates(doc.All.ReadP50), "in the middle of its bucket, in milliseconds")
 	require.Equal(t, []any{1.0, 1.0, nil}, rates(doc.All.ReadP99))
-	require.Equal(t, []activityEvent{{4000, "gone", "n3", 0}, {6000, "leads", "n2", 4}, {6000, "gone", "n1", 0}, {6000, "back", "n3", 0}}, doc.Events)
+	require.Equal(t, []activityEvent{{4000, "gone", "n3", 0, ""}, {6000, "gone", "n1", 0, ""}, {6000, "back", "n3", 0, ""}, {6000, "leads", "n2", 4, ""}}, doc.Events)
 
 	later := sumUp(members, 4000, 9000)
 	require.Equal(t, []uint64{6000, 8000}, later.T)
-	require.Equal(t, append(doc.Events[1:], activityEvent{8000, "back", "n1", 0}), later.Events, "what came before says what is new")
+	require.Equal(t, append(doc.Events[1:], activityEvent{8000, "back", "n1", 0, ""}), later.Events, "what came before says what is new")
 }
 
 func TestActivityReportsTheLeaderChangeAfterALeaderDies(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{ // n1 led in term 2 and is down, so its samples are unavailable
-		"n2": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3, Leads: true}, {Time: 6000, Term: 3, Leads: true, Silent: []string{"n1"}}},
+		"n2": {{Time: 2000, Term: 2, Heard: []string{"n1"}}, {Time: 4000, Term: 3, Leads: true}, {Time: 6000, Term: 3, Leads: true, Silent: []string{"n1"}}},
 		"n3": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3}, {Time: 6000, Term: 3}},
 	}
-	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3}, {6000, "gone", "n1", 0}}, sumUp(members, 0, 7000).Events)
+	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3, ""}, {6000, "gone", "n1", 0, ""}}, sumUp(members, 0, 7000).Events)
 	delete(members, "n2")
 	require.Empty(t, sumUp(members, 0, 7000).Events, "nobody is known to lead")
 }
@@ -74,18 +74,18 @@ func TestActivityReportsTheFirstLeader(t *testing.T) {
 		"n1": {{Time: 2000}, {Time: 4000, Term: 3}},
 		"n2": {{Time: 2000}, {Time: 4000, Term: 3, Leads: true}},
 	}
-	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3}}, sumUp(members, 0, 5000).Events)
+	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3, ""}}, sumUp(members, 0, 5000).Events)
 	members["n2"] = members["n2"][1:]
 	require.Empty(t, sumUp(members, 0, 5000).Events, "n1 has only joined")
 }
 
 func TestActivityKeepsTenMinutesOfSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := newSoloNode()
+		node := &probingNode{newSoloNode(), map[string]raftnode.Probe{"n2": {}}}
 		s, err := New(node, Config{})
 		require.NoError(t, err)
 		go s.recordActivity()
-		node.counted = raftnode.Stats{Leading: true, Term: 2, ProposalsCommitted: 10, Peers: []raftnode.PeerStats{{ID: "n2", LastContact: time.Minute}}}
+		node.counted = raftnode.Stats{Leading: true, Term: 2, ProposalsCommitted: 10}
 		time.Sleep(15*time.Minute + time.Second) // between two samples
 		samples := s.activity.after(0)
 		require.Len(t, samples, activityKept)

@@ -1,9 +1,7 @@
 package httpapi
 
 import (
-	"cmp"
 	"maps"
-	"math"
 	"slices"
 
 	"trivet/internal/trivetpb"
@@ -47,15 +45,6 @@ type storedNow struct {
 type nodeSeries struct {
 	Reads  []*float64 `json:"reads"`
 	Writes []*float64 `json:"writes"`
-}
-
-// activityEvent is a change in a member's state: "leads" (it became leader), "gone" (the leader lost contact
-// with it) or "back" (contact resumed).
-type activityEvent struct {
-	T    uint64 `json:"t"`
-	Kind string `json:"kind"`
-	Node string `json:"node"`
-	Term uint64 `json:"term,omitempty"`
 }
 
 // sumUp aggregates all members' samples in the interval (since, settled]. Earlier samples serve only to detect
@@ -123,61 +112,4 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 	a.ReadP50, a.ReadP99 = append(a.ReadP50, quantile(.5, readTimes)), append(a.ReadP99, quantile(.99, readTimes))
 	a.WriteP50, a.WriteP99 = append(a.WriteP50, quantile(.5, writeTimes)), append(a.WriteP99, quantile(.99, writeTimes))
 	a.Revision = append(a.Revision, &sum.Revision)
-}
-
-// eventsIn derives events from the leaders' samples. A dead leader's samples are unavailable, so a change of
-// leader is inferred from the terms that the other members recorded.
-func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample) (events []activityEvent) {
-	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest nonzero term seen
-	silent := map[string]bool{}
-	// began holds the members that were seen at term 0. If one of them leads later, its election is an event.
-	// Otherwise, the leader of the earliest term may have been elected before the first sample.
-	began := map[string]bool{}
-	for i, t := range all {
-		now := leaderIn(times[t])
-		for id, s := range times[t] {
-			if s.Term > 0 {
-				earliest = min(earliest, s.Term)
-			} else {
-				began[id] = true
-			}
-		}
-		if now == "" {
-			continue
-		}
-		s := times[t][now]
-		if s.Term > term {
-			if s.Term > earliest || began[now] {
-				events = append(events, activityEvent{T: t, Kind: "leads", Node: now, Term: s.Term})
-			}
-			term = s.Term
-		}
-		quiet := map[string]bool{}
-		for _, id := range s.Silent {
-			quiet[id] = true
-		}
-		if i > 0 { // silence in the first sample may have begun earlier
-			for _, id := range slices.Sorted(maps.Keys(quiet)) {
-				if !silent[id] {
-					events = append(events, activityEvent{T: t, Kind: "gone", Node: id})
-				}
-			}
-			for _, id := range slices.Sorted(maps.Keys(silent)) {
-				if !quiet[id] {
-					events = append(events, activityEvent{T: t, Kind: "back", Node: id})
-				}
-			}
-		}
-		silent = quiet
-	}
-	return events
-}
-
-// leaderIn returns the leader with the highest term, or "" if there is none.
-func leaderIn(samples map[string]*trivetpb.ActivitySample) string {
-	leaders := slices.DeleteFunc(slices.Collect(maps.Keys(samples)), func(id string) bool { return !samples[id].Leads })
-	if len(leaders) == 0 {
-		return ""
-	}
-	return slices.MaxFunc(leaders, func(a, b string) int { return cmp.Compare(samples[a].Term, samples[b].Term) })
 }

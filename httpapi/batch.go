@@ -370,6 +370,7 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 // one. It must not touch the results of the writes, because propose sets them at the same time.
 func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	p := c.awaitRead(freshness)
+	c.srv.activity.countBatch(len(b.reads), p)
 	b.store = c.srv.node.Store()
 	if p == nil && c.srv.gate.MayBeOverdue(c.proof) {
 		b.awaitExpiry(c)

@@ -32,6 +32,7 @@ type Node interface {
 	Impaired() bool
 	Stats() raftnode.Stats
 	Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample
+	Probe(ctx context.Context, since time.Time) map[string]raftnode.Probe
 	SetActivity(raftnode.ActivitySource)
 
 	Pace(w io.Writer) io.Writer

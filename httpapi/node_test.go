@@ -229,6 +229,10 @@ func (*soloNode) SetActivity(raftnode.ActivitySource)                      {}
 func (*soloNode) FinalizeUpgrade(context.Context) error                    { return nil }
 func (*soloNode) CheckNewMember(context.Context, raftnode.NewMember) error { return nil }
 
+func (*soloNode) Probe(context.Context, time.Time) map[string]raftnode.Probe {
+	return nil
+}
+
 func (*soloNode) Activity(context.Context, uint64) map[string][]*trivetpb.ActivitySample {
 	return map[string][]*trivetpb.ActivitySample{}
 }

@@ -306,6 +306,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 			if !raftconf.IsVoter(n.configuration(), n.cfg.ID) {
 				return refuse("is not a voter")
 			}
+			n.counters.handedTerm.Store(r.Term + 1)
 			if !n.failover.CampaignNow(from) {
 				return refuse("is stopping")
 			}

@@ -19,6 +19,9 @@ type Stats struct {
 	Term                                 uint64
 	Leading, HasLeader                   bool
 	CommitIndex, AppliedIndex, LastIndex uint64
+	// Leader is the leader's ID; empty if unknown. HandedOver reports that this member leads because of a transfer.
+	Leader     string
+	HandedOver bool
 	// LeaderChanges counts the leader changes observed. Elections counts the elections this member
 	// started, Replacements those started because a quorum found the leader down or unresponsive, and
 	// Wins those it won.
@@ -141,6 +144,7 @@ type counters struct {
 	reads                                [Stale + 1]atomic.Uint64
 	peerReads                            atomic.Uint64 // read-index and confirmation requests served for other members
 	refused                              atomic.Uint64 // commands refused because the disks were full
+	handedTerm                           atomic.Uint64 // the latest term in which a leader asked this member to take over
 	diverged                             atomic.Bool
 
 	mu          sync.Mutex
@@ -218,7 +222,7 @@ func (n *Node) Stats() Stats {
 	c, q, reads := n.counters, n.proposer, n.reads.Stats()
 	s := Stats{
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
-		HasLeader:     n.leaderID() != "",
+		Leader:        n.leaderID(),
 		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: n.failover.Replacements(), Wins: c.wins.Load(),
 		Failed: n.Err() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeDuplicates() != "", Slow: n.health.Fault().CauseName(),
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
@@ -233,6 +237,7 @@ func (n *Node) Stats() Stats {
 		BoundedStaleness: c.bounded.seconds(),
 		ProposalsFailed:  map[ProposalFailure]uint64{},
 	}
+	s.HasLeader = s.Leader != ""
 	s.LogDirect = n.LogDirect()
 	for i := range c.reads {
 		s.Reads[Consistency(i)] = c.reads[i].Load()
@@ -258,7 +263,7 @@ func (n *Node) Stats() Stats {
 	lead, st := q.Counted()
 	s.Pending, s.PendingBytes = st.Pending, st.PendingBytes
 	if s.Leading = lead != nil; s.Leading {
-		s.Peers = n.peerStats(lead)
+		s.Peers, s.HandedOver = n.peerStats(lead), s.Term == c.handedTerm.Load()
 	} else {
 		s.LeaderRoundTrip = n.states.RoundTrip()
 	}

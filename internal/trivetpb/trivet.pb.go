@@ -11495,12 +11495,20 @@ type ActivitySample struct {
 	// leads is true if the member was the leader of term at the end of the interval.
 	Leads bool   `protobuf:"varint,8,opt,name=leads,proto3" json:"leads,omitempty"`
 	Term  uint64 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`
-	// silent lists the members that have not responded to the leader for several seconds.
+	// silent lists the members that have refused a connection, or have not responded for several seconds. Older members
+	// set it only while they lead.
 	Silent []string `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
 	// accepts_connections is true if the HTTP API was not near its connection limit. Older members omit it.
 	AcceptsConnections bool `protobuf:"varint,11,opt,name=accepts_connections,json=acceptsConnections,proto3" json:"accepts_connections,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// heard lists the members that responded. Older members omit it, and the fields below.
+	Heard []string `protobuf:"bytes,12,rep,name=heard,proto3" json:"heard,omitempty"`
+	// leader is the leader that the member knew at the end of the interval. If it knew none, leaderless is true.
+	Leader     string `protobuf:"bytes,13,opt,name=leader,proto3" json:"leader,omitempty"`
+	Leaderless bool   `protobuf:"varint,14,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
+	// handed_over is true if the member leads because its predecessor transferred the leadership to it.
+	HandedOver    bool `protobuf:"varint,15,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActivitySample) Reset() {
@@ -11606,6 +11614,34 @@ func (x *ActivitySample) GetSilent() []string {
 func (x *ActivitySample) GetAcceptsConnections() bool {
 	if x != nil {
 		return x.AcceptsConnections
+	}
+	return false
+}
+
+func (x *ActivitySample) GetHeard() []string {
+	if x != nil {
+		return x.Heard
+	}
+	return nil
+}
+
+func (x *ActivitySample) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
+func (x *ActivitySample) GetLeaderless() bool {
+	if x != nil {
+		return x.Leaderless
+	}
+	return false
+}
+
+func (x *ActivitySample) GetHandedOver() bool {
+	if x != nil {
+		return x.HandedOver
 	}
 	return false
 }
@@ -13516,7 +13552,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bactivity\x18\x02 \x01(\bR\bactivity\x12%\n" +
 	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\x12\x1b\n" +
 	"\ttest_disk\x18\x04 \x01(\bR\btestDisk\x12=\n" +
-	"\rintroductions\x18\x05 \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xb9\x02\n" +
+	"\rintroductions\x18\x05 \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xa8\x03\n" +
 	"\x0eActivitySample\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x14\n" +
 	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
@@ -13531,7 +13567,14 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
 	" \x03(\tR\x06silent\x12/\n" +
-	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\x99\x05\n" +
+	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\x12\x14\n" +
+	"\x05heard\x18\f \x03(\tR\x05heard\x12\x16\n" +
+	"\x06leader\x18\r \x01(\tR\x06leader\x12\x1e\n" +
+	"\n" +
+	"leaderless\x18\x0e \x01(\bR\n" +
+	"leaderless\x12\x1f\n" +
+	"\vhanded_over\x18\x0f \x01(\bR\n" +
+	"handedOver\"\x99\x05\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +

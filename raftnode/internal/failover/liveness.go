@@ -38,6 +38,8 @@ type livePeer struct {
 	// Guarded by liveness.mu.
 	connected bool
 	refused   time.Time // when the last dial was refused; zero if it was not
+	// lost is when a dial was last refused. Unlike refused, a later success does not clear it.
+	lost time.Time
 }
 
 const (
@@ -135,6 +137,7 @@ func (l *liveness) recordDial(p *livePeer, err error) {
 	p.refused = time.Time{}
 	if refused {
 		p.refused = time.Now()
+		p.lost = p.refused
 	}
 	close(l.changed)
 	l.changed = make(chan struct{})
@@ -154,6 +157,14 @@ func (l *liveness) dead(id string) bool {
 	}
 	p.redial()
 	return false
+}
+
+// refusedSince reports whether a member has refused a connection after t.
+func (l *liveness) refusedSince(id string, t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.peers[id]
+	return p != nil && p.lost.After(t)
 }
 
 // seen redials a disconnected member that has just connected to this one, since it is evidently up.

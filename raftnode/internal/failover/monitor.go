@@ -90,6 +90,9 @@ func (f *Monitor) Connected(id string) bool { return f.liveness.isConnected(id) 
 // Dead reports whether a member has refused a connection within the last heartbeat timeout.
 func (f *Monitor) Dead(id string) bool { return f.liveness.dead(id) }
 
+// RefusedSince reports whether a member has refused a connection after t, even if it has restarted since.
+func (f *Monitor) RefusedSince(id string, t time.Time) bool { return f.liveness.refusedSince(id, t) }
+
 // SuspectLink requests a test of the link to the leader, for example after a request was lost.
 func (f *Monitor) SuspectLink() { f.leaderLink.suspect() }
 
