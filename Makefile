@@ -202,10 +202,11 @@ sdk-check: trivet ## lint, test and package the TypeScript and Python clients (A
 	GO=$(GO) STATICCHECK=$(STATICCHECK) tools/scripts/sdk-check $(ARGS)
 
 .PHONY: ui-check
-ui-check: trivet ## test the web UI in Chromium
+ui-check: trivet ## lint the web UI, and test it in Chromium
 	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { echo "ui-check needs Chromium: apt-get install chromium"; exit 1; }
+	tools/scripts/ui-lint
 	cd tools/uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
-	cd tools/uitest && $(GO) test -count=1 -timeout 15m ./...
+	cd tools/uitest && $(GO) test -count=1 -parallel 3 -timeout 15m ./...
 
 .PHONY: openapi-check
 openapi-check: trivet ## generate Go and TypeScript clients from openapi.json and test them against a member

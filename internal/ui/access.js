@@ -2,18 +2,18 @@
 import { h } from './dom.js';
 import { call, signedIn } from './api.js';
 
-// token is null in an unsecured cluster, and while a member without a leader cannot describe it. Pages then offer everything.
+// token is null in an unsecured cluster, and while a member without a leader cannot describe it. Until it can, pages offer only reads.
 export let token = null;
 export async function identify() {
   if (signedIn()) token ??= await call('/v1/tokens/self', { timeout: 3000 });
 }
 addEventListener('refused', () => token = null);
-export const admin = () => !token || token.admin;
+export const admin = () => token ? token.admin : !signedIn();
 
 // The rule for one pool counts as the prefix NAME/.
 const prefixOf = (rule, kind) => kind === 'pools' && rule.pool != null ? rule.pool + '/' : rule[kind];
 // A kind is keys, locks or pools. Rules with binary prefixes are left to the server.
-const rules = kind => admin() ? [{ prefix: '', right: 'write' }] : token.rules.map(r => ({ prefix: prefixOf(r, kind), right: r.right })).filter(r => r.prefix != null);
+const rules = kind => admin() ? [{ prefix: '', right: 'write' }] : !token ? [{ prefix: '', right: 'read' }] : token.rules.map(r => ({ prefix: prefixOf(r, kind), right: r.right })).filter(r => r.prefix != null);
 const grants = (rule, right) => rule?.right === 'write' || rule?.right === right;
 
 // may reports whether the longest matching rule grants the right on one name, and mayAll whether every name with a prefix has it.

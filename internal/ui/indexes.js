@@ -1,26 +1,24 @@
 import { h, text, num, size, some, nameOf } from './dom.js';
-import { call, fresh } from './api.js';
+import { read } from './api.js';
 import { poll } from './poll.js';
 import { admin } from './access.js';
 import { table, keyLink, preview } from './table.js';
 
 const pageSize = 50, maxRows = 10000;
 const examples = { text: 'text, or ""', decimal: '19.90', boolean: 'true or false', time: '2030-01-31T12:00:00Z' };
-const url = path => '/v1/indexes' + path + (fresh.stale ? '?consistency=stale' : '');
 
 // All indexes with their build progress, and a query form for the selected one.
 export function open(main) {
   const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Indexed', 'Skipped', 'Size']);
   const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
   main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
-  let shown;
+  let shown, first; // first is shown if the address names no index, and a newer one does not take its place
   return poll(async signal => {
-    const wanted = new URLSearchParams(location.search).get('index');
     try {
-      const all = (await call(url(''), { signal })).indexes;
+      const all = (await read('/v1/indexes', {}, { signal })).indexes;
       if (signal.aborted) return;
-      const index = wanted ? all.find(x => x.name === wanted) : all[0];
-      indexes.update(all, x => JSON.stringify([x, x === index]), x => [
+      const wanted = new URLSearchParams(location.search).get('index') ?? (first ??= all[0]?.name), index = all.find(x => x.name === wanted);
+      indexes.update(all, x => x.name, x => [
         h('a', { href: '/ui/indexes?' + new URLSearchParams({ index: x.name }), 'aria-current': x === index && 'true' }, x.name),
         h('span', { class: 'mono' }, nameOf(x, 'prefix')),
         x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''}${f.each ? ', each element' : ''}${'default' in f ? ', default ' + JSON.stringify(f.default) : ''})`).join(', ') + (x.unique ? ' · unique' : x.strict ? ' · strict' : ''),
@@ -29,7 +27,7 @@ export function open(main) {
         : admin() ? 'There are no indexes. Create one with trivet index create.' : 'There are no indexes that this token may read.');
       text(failure, index?.error ? `${index.name}: ${index.error}`
         : index?.state === 'ready' && index.skipped > 0 && !index.entries ? `${index.name} has no entries, because it skips documents. Press "Check all documents" for the cause and the fix.` : '');
-      const definition = index && JSON.stringify([index.name, index.fields, index.state]);
+      const definition = index && JSON.stringify([index.name, nameOf(index, 'prefix'), index.fields, index.unique, index.strict, index.state]);
       if (definition !== shown) detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [report(index)] : []));
       shown = definition;
     } catch (e) { if (!signal.aborted) text(note, e.message); }
@@ -49,8 +47,7 @@ function report({ name }) {
     button.disabled = true;
     text(note, 'Checking…');
     try {
-      const path = url(`/${encodeURIComponent(name)}/report`);
-      const { duplicates, skipped, incomplete } = await call(path + (fresh.stale ? '&' : '?') + 'timeout=60s', { timeout: 65000 });
+      const { duplicates, skipped, incomplete } = await read(`/v1/indexes/${encodeURIComponent(name)}/report`, { timeout: '60s' }, { timeout: 65000 });
       const rows = [...duplicates.items, ...skipped.items, ...incomplete.items];
       findings.update(rows, JSON.stringify, it => it.items
         ? [it.items.flatMap(key => [keyLink(key), ' ']), `${num(it.count)} documents have equal values`] : [keyLink(it), it.reason]);
@@ -95,7 +92,7 @@ function queryForm({ name, fields }) {
     prefix.disabled = field?.type !== 'text';
     for (const bound of [start, end]) { bound.disabled = !field; bound.placeholder = field ? examples[field.type] : ''; }
   }
-  function read() {
+  function entered() {
     const n = fixed(), q = { equal: fields.slice(0, n).map((f, i) => scalar(f, equal[i].value)), reverse: reverse.selectedIndex === 1, count: true };
     if (equal.slice(n).some(e => e.value)) throw new Error(`Enter a value for ${fields[n].field} too: an index matches its fields in order.`);
     for (const [key, bound] of [[from.value, start], [to.value, end], ['prefix', prefix]]) if (!bound.disabled && bound.value) q[key] = scalar(fields[n], bound.value);
@@ -105,7 +102,7 @@ function queryForm({ name, fields }) {
     pending?.abort();
     const { signal } = pending = new AbortController();
     try {
-      const page = await call(url(`/${encodeURIComponent(name)}/query`), { method: 'POST', body: { ...query, limit }, signal });
+      const page = await read(`/v1/indexes/${encodeURIComponent(name)}/query`, {}, { method: 'POST', body: { ...query, limit }, signal });
       if (signal.aborted) return;
       items.push(...page.items.map(it => ({ key: it.key, key64: it.key64, revision: it.mod_revision, text: preview(it) })));
       query.after = page.next;
@@ -125,7 +122,7 @@ function queryForm({ name, fields }) {
     pending?.abort();
     results.update(items = []);
     more.hidden = true;
-    try { query = read(); } catch (wrong) { return text(note, wrong.message); }
+    try { query = entered(); } catch (wrong) { return text(note, wrong.message); }
     fetchPage(rows);
   }
   const saved = new URLSearchParams(location.search);

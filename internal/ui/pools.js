@@ -1,48 +1,156 @@
-import { h, appendAll, text, num, some } from './dom.js';
-import { call, fresh } from './api.js';
-import { poll } from './poll.js';
+// @ts-check
+// The Pools page: a row for each instance of a pool, and a square for each partition that the instance owns.
 import { may, mayAll } from './access.js';
+import { act, actionButton } from './action.js';
+import { call, read } from './api.js';
+import { h, num, some, visible } from './dom.js';
+import { patch } from './patch.js';
+import { poll } from './poll.js';
 
-// A pool as a grid: a row for each instance, a square for each partition that it owns. What moves is marked.
+/**
+ * @typedef {{ id: string, address: string, state: string, owned: number, releasing: number }} Instance
+ * @typedef {{ partition: number, owner: string, token: number, state: string }} Owner
+ * @typedef {{ id: string, down?: { instance: string, reason: string }[] }} Follower
+ * @typedef {{ name: string, partitions: number, instances: Instance[], owners: Owner[], followers?: Follower[] }} Pool
+ */
+
+/** @param {string} name */
+const pathOf = (name) => '/v1/pools/' + encodeURIComponent(name);
+
+/**
+ * downReports returns what the load balancers report as down, by instance ID.
+ * @param {Pool} pool
+ */
+function downReports({ followers = [] }) {
+  const reports = followers.flatMap(({ id, down = [] }) => down.map((report) => ({ ...report, follower: id })));
+  return Map.groupBy(reports, (report) => report.instance);
+}
+
+/**
+ * @param {Pool} pool
+ * @param {Instance} instance
+ */
+function effectOfDrain(pool, instance) {
+  const others = pool.instances.filter((other) => other !== instance && other.state === 'ready');
+  if (!others.length)
+    return 'No other instance is ready, so no partition will have an owner, and no instance will get requests.';
+  const down = downReports(pool);
+  const warning = others.every((other) => down.has(other.id)) ? ', but they are all reported down' : '';
+  return `It gives its ${some(instance.owned, 'partition')} to the others${warning}.`;
+}
+
+/**
+ * setDrained drains an instance, or undoes its drain.
+ * @param {Pool} pool
+ * @param {Instance} instance
+ * @param {boolean} drained
+ */
+async function setDrained(pool, instance, drained) {
+  const undo = 'Press "Undo drain" to return it to service.';
+  if (drained && !confirm(`Drain ${instance.id}? ${effectOfDrain(pool, instance)} ${undo}`)) return;
+  await act(`The drain of ${instance.id}`, drained ? 'started' : 'undone', async () => {
+    await call(`${pathOf(pool.name)}/instances/${encodeURIComponent(instance.id)}/drain`, {
+      method: drained ? 'POST' : 'DELETE',
+    });
+    if (drained) return undo;
+  });
+}
+
+/**
+ * @param {Pool} pool
+ * @param {() => void} refresh
+ */
+function instanceRows(pool, refresh) {
+  const owners = Map.groupBy(pool.owners, (owner) => owner.owner);
+  const reports = downReports(pool);
+  return pool.instances.map((instance) => {
+    const ready = instance.state === 'ready';
+    const down = reports.get(instance.id) ?? [];
+    const facts = [
+      instance.address,
+      ready && down.length ? 'down' : instance.state,
+      some(instance.owned, 'partition') + (instance.releasing ? `, ${num(instance.releasing)} asked back` : ''),
+    ];
+    const onclick = () => setDrained(pool, instance, ready).then(refresh);
+    const button = may('write', 'pools', pool.name + '/') && actionButton(ready ? 'Drain' : 'Undo drain', { onclick });
+    const squares = (owners.get(instance.id) ?? []).map(({ partition, token, state }) =>
+      h('li', {
+        class: state,
+        title: `partition ${partition}, token ${token}${state === 'releasing' ? ', asked back' : ''}`,
+      }),
+    );
+    return h(
+      'section',
+      { 'data-key': `${pool.name}/${instance.id}`, class: 'instance' + (ready && !down.length ? '' : ' troubled') },
+      h('h2', {}, instance.id, h('span', {}, ' ' + facts.join('  ·  ')), button),
+      down.map(({ follower, reason }) =>
+        h('p', { class: 'asof' }, `The load balancer ${visible(follower)} reports it down: ${reason}`),
+      ),
+      h('ol', { class: 'partitions', 'aria-label': `Partitions of ${instance.id}` }, squares),
+    );
+  });
+}
+
+/** @param {Pool} pool */
+function summary({ partitions, instances, owners }) {
+  const unowned = partitions - owners.length;
+  return `${some(partitions, 'partition')}, ${some(instances.length, 'instance')}${unowned ? `, ${num(unowned)} without an owner` : ''}`;
+}
+
+/** @param {string | undefined} name */
+function whyNoPool(name) {
+  const restricted = !mayAll('read', 'pools', '');
+  if (name) return `The pool ${name} does not exist${restricted ? ', or this token may not read it' : ''}.`;
+  return restricted
+    ? 'There are no pools that this token may read.'
+    : 'There are no pools. Create one with trivet pool create NAME.';
+}
+
+/**
+ * @param {HTMLElement} main
+ * @returns {import('./types.js').Page}
+ */
 export function open(main) {
-  const names = h('nav', { class: 'choose', 'aria-label': 'Pools' }), body = h('div'), note = h('p', { class: 'soft', role: 'status' });
-  const scoped = !mayAll('read', 'pools', '');
-  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Pools'), names, note, body));
+  const links = h('nav', { class: 'choose', 'aria-label': 'Pools' });
+  const note = h('p', { class: 'soft', role: 'status' });
+  const instances = h('div');
+  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Pools'), links, note, instances));
+  /**
+   * The pool that is shown if the address names none. A newer pool does not take its place.
+   * @type {string | undefined}
+   */
+  let first;
+  /** @type {string | undefined} */
   let shown;
-  const chosen = () => new URLSearchParams(location.search).get('pool');
-  const drain = async (pool, id, owned) => {
-    if (!confirm(`Drain ${id}? It gives its ${some(owned, 'partition')} to the others, and gets none until it joins again.`)) return;
-    await call(`/v1/pools/${encodeURIComponent(pool)}/instances/${encodeURIComponent(id)}/drain`, { method: 'POST' }).catch(e => text(note, e.message));
-    polling.go();
-  };
-  const draw = p => {
-    const owned = Map.groupBy(p.owners, o => o.owner);
-    if (shown !== p.name) { shown = p.name; body.replaceChildren(); }
-    const free = p.partitions - p.owners.length;
-    text(note, `${some(p.partitions, 'partition')}, ${some(p.instances.length, 'instance')}${free ? `, ${num(free)} without an owner` : ''}`);
-    const row = i => {
-      const mine = owned.get(i.id) ?? [], state = i.drain || i.state;
-      return h('section', { class: 'instance' + (i.state === 'ready' ? '' : ' moving') },
-        h('h2', {}, i.id, h('span', {}, ` ${i.address}  ·  ${state}  ·  ${some(mine.length, 'partition')}${i.releasing ? `, ${num(i.releasing)} asked back` : ''}`),
-          i.state === 'ready' && may('write', 'pools', p.name + '/') && h('button', { onclick: () => drain(p.name, i.id, mine.length) }, 'Drain')),
-        h('ol', { class: 'partitions', 'aria-label': `Partitions of ${i.id}` }, mine.map(o =>
-          h('li', { class: o.state, title: `partition ${o.partition}, token ${o.token}${o.state === 'releasing' ? ', asked back' : ''}` }))));
-    };
-    body.replaceChildren(appendAll(new DocumentFragment(), p.instances.map(row)));
-  };
-  const polling = poll(async signal => {
-    const stale = fresh.stale ? '?consistency=stale' : '';
+
+  const page = poll(async (/** @type {AbortSignal} */ signal) => {
+    const wanted = new URLSearchParams(location.search).get('pool');
     try {
-      const pools = (await call('/v1/pools' + stale, { signal })).pools;
-      const name = chosen() ?? pools[0]?.name;
-      names.replaceChildren(appendAll(new DocumentFragment(), pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name))));
-      if (!name) { body.replaceChildren(); text(note, scoped ? 'There are no pools that this token may read.' : 'There are no pools. Create one with trivet pool create NAME.'); }
-      else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`, { signal }));
-    } catch (e) {
+      /** @type {string[]} */
+      const names = (await read('/v1/pools', {}, { signal })).pools.map((/** @type {Pool} */ pool) => pool.name);
+      const name = wanted ?? (first ??= names[0]);
+      /** @type {Pool | null} */
+      const pool = names.includes(name) ? await read(pathOf(name), {}, { signal }) : null;
+      /** @param {string} other */
+      const link = (other) =>
+        h(
+          'a',
+          {
+            'data-key': other,
+            href: '/ui/pools?' + new URLSearchParams({ pool: other }),
+            'aria-current': other === name && 'page',
+          },
+          other,
+        );
+      patch(links, names.map(link));
+      patch(note, pool ? summary(pool) : whyNoPool(name));
+      patch(instances, pool && instanceRows(pool, page.go));
+      shown = name;
+    } catch (error) {
       if (signal.aborted) return;
-      if (chosen() && chosen() !== shown) body.replaceChildren();
-      text(note, e.message);
+      if ((wanted ?? first) !== shown) patch(instances);
+      patch(note, `The pool cannot be read, so this may be out of date: ${/** @type {Error} */ (error).message}`);
     }
   }, 1000);
-  return polling;
+  return page;
 }

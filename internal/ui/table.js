@@ -1,29 +1,66 @@
+// @ts-check
 import { h, nameOf } from './dom.js';
+import { patch } from './patch.js';
 
-// table returns a table that is hidden while it has no rows. update takes the items, a function that returns an item's signature, and one that
-// returns its cells. A row is replaced only when its signature changes, so that polling keeps the focus and the selection.
+/** @import { Content, KeyID } from './types.js' */
+
+const maxCharacters = 200;
+
+/**
+ * table returns a table that is hidden while it has no rows, and whose rows are updated in place.
+ * @param {string} label
+ * @param {string[]} heads
+ */
 export function table(label, heads) {
   const body = h('tbody');
-  const el = h('table', { class: 'list', 'aria-label': label, hidden: true }, h('thead', {}, h('tr', {}, heads.map(t => h('th', { scope: 'col' }, t)))), body);
-  let rows = new Map();
-  const row = cells => h('tr', {}, cells.map((c, i) => i ? h('td', { 'data-label': heads[i] }, c) : h('th', { scope: 'row' }, c)));
-  function update(items, signature, cells) {
-    const next = new Map(items.map(item => [signature(item), rows.get(signature(item)) ?? row(cells(item))]));
-    for (const [key, tr] of rows) if (!next.has(key)) tr.remove();
-    let at = body.firstChild;
-    for (const tr of next.values()) if (tr === at) at = at.nextSibling; else body.insertBefore(tr, at);
-    rows = next;
+  const head = h(
+    'tr',
+    {},
+    heads.map((text) => h('th', { scope: 'col' }, text)),
+  );
+  /** @type {HTMLTableElement} */
+  const el = h('table', { class: 'list', 'aria-label': label, hidden: true }, h('thead', {}, head), body);
+  /** @type {(content: Content, column: number) => HTMLElement} */
+  const cell = (content, column) =>
+    column ? h('td', { 'data-label': heads[column] }, content) : h('th', { scope: 'row' }, content);
+
+  /**
+   * @template T
+   * @param {T[]} items
+   * @param {(item: T) => string | number} keyOf identifies an item from one update to the next
+   * @param {(item: T) => Content[]} cellsOf
+   */
+  function update(items, keyOf, cellsOf) {
+    patch(
+      body,
+      items.map((item) => h('tr', { 'data-key': keyOf(item) }, cellsOf(item).map(cell))),
+    );
     el.hidden = !items.length;
   }
   return { el, update };
 }
 
-// keyLink links to an item in the key browser.
-export const keyLink = (it, label) =>
-  h('a', { class: 'mono', href: '/ui/keys?' + new URLSearchParams(it.key != null ? { key: it.key } : { key64: it.key64 }) }, label ?? shortened(nameOf(it)));
+/**
+ * keyLink links to a key in the key browser.
+ * @param {KeyID} item
+ * @param {string} [label]
+ * @returns {HTMLAnchorElement}
+ */
+export function keyLink(item, label) {
+  const query = new URLSearchParams(item.key != null ? { key: item.key } : { key64: item.key64 ?? '' });
+  return h('a', { class: 'mono', href: '/ui/keys?' + query }, label ?? shortened(nameOf(item)));
+}
 
-// shortened leaves out the middle of a long name, because names mostly differ at their ends.
-const shortened = name => name.length > 200 ? (name.slice(0, 120) + '…' + name.slice(-60)).toWellFormed() : name;
+/**
+ * shortened leaves out the middle of a long name, because names mostly differ at their ends.
+ * @param {string} name
+ */
+const shortened = (name) =>
+  name.length > maxCharacters ? (name.slice(0, 120) + '…' + name.slice(-60)).toWellFormed() : name;
 
-// preview returns the start of an item's value.
-export const preview = it => it.value == null ? 'binary data' : it.value.length > 200 ? it.value.slice(0, 200) + '…' : it.value;
+/**
+ * preview returns the start of an item's value.
+ * @param {{ value?: string }} item
+ */
+export const preview = ({ value = 'binary data' }) =>
+  value.length > maxCharacters ? value.slice(0, maxCharacters) + '…' : value;

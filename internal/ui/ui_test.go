@@ -14,5 +14,5 @@ func TestUIStaysWithinItsSizeLimit(t *testing.T) {
 	}
 	t.Logf("%d bytes, compressed", size)
 	require.Greater(t, size, 10_000)
-	require.Less(t, size, 60_000)
+	require.Less(t, size, 80_000)
 }

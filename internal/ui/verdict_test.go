@@ -15,7 +15,7 @@ import (
 const healthyState = `
 const m = ['n1', 'n2', 'n3'].map(id => ({ id, role: 'voter', healthy: true, lag: 0, resources: {} }));
 const l = { cluster: { leader: 'n1', members: m }, status: { node: 'n1' }, reasons: [], gauges: {}, events: [] };
-const elections = (n, minutesAgo) => Array(n).fill({ kind: 'leads', t: Date.now() - minutesAgo * 6e4 });
+const elections = (n, minutesAgo, cause = 'election') => Array(n).fill({ kind: 'leads', cause, t: Date.now() - minutesAgo * 6e4 });
 `
 
 func TestVerdictNamesTheWorstProblem(t *testing.T) {
@@ -30,7 +30,7 @@ func TestVerdictNamesTheWorstProblem(t *testing.T) {
 		{`l.status.failed = 'sync failed'`, "bad", "n1 took itself out of service.", "sync failed"},
 		{`l.status.twins = 'n3'; l.noLeader = true`, "bad", "Split brain.", "running: n3"},
 		{`l.noLeader = true; m[1].healthy = m[2].healthy = false`, "bad", "No leader.", "n2 and n3 do not respond; two of three voters"},
-		{`l.noLeader = true; l.known = l.cluster; l.cluster = null`, "bad", "No leader.", "n1 reports: no leader"},
+		{`l.noLeader = true; l.cluster.leader = ''`, "bad", "No leader.", "n1 reports: no leader"},
 		{`l.reasons = ['the disk is stalled']`, "bad", "n1 is not ready.", "The disk is stalled."},
 		{`m[2].healthy = false; m[1].lag = 5000`, "warn", "n3 does not respond.", "If one more voter is lost"},
 		{`m.push({ id: 'r1', role: 'replica', healthy: false })`, "warn", "r1 does not respond.", "One more can fail"},
@@ -39,7 +39,12 @@ func TestVerdictNamesTheWorstProblem(t *testing.T) {
 		{`m[1].resources = { disk_size_bytes: 1e12, disk_free_bytes: 5e10 }`, "ok", "All three members are healthy.", ""},
 		{`m[0].resources = m[2].resources = { memory_bytes: 95, memory_limit_bytes: 100 }`, "warn", "n1 and n3 are low on memory.", "raise the memory limit"},
 		{`m[2].lag = 1001`, "warn", "n3 is behind.", "not applied yet"},
-		{`l.gauges = { quota_bytes: 100, data_bytes: 85 }`, "warn", "The quota is 85 % used.", "Writes are refused"},
+		{`l.gauges = { quota_bytes: 100e6, data_bytes: 85e6 }`, "warn", "The quota is 85 % used.", "Writes are refused"},
+		{`l.gauges = { quota_bytes: 100e6, data_bytes: 99.9e6 }; m[2].healthy = false`, "bad", "The quota is full.", "n3 does not respond."},
+		{`l.gone = l.balanced = true`, "bad", "The cluster does not respond.", ""},
+		{`l.reasons = ['draining']; l.unready = 'n2'`, "bad", "n2 is not ready.", ""},
+		{`m[1].healthy = m[2].healthy = false`, "bad", "n2 and n3 do not respond.", "quorum"},
+		{`l.events = [...elections(3, 1, 'transfer'), ...elections(3, 1, 'reelection')]`, "ok", "All three members are healthy.", ""},
 		{`l.events = elections(3, 1)`, "warn", "The leader changes frequently.", "disk latency"},
 		{`l.events = elections(3, 10)`, "ok", "All three members are healthy.", "changed 3 times in 15 minutes"},
 	}

@@ -64,5 +64,5 @@ func TestSigningIn(t *testing.T) {
 	p.do(chromedp.Navigate("https://" + at + "/ui/leases"))
 	p.until(`document.querySelector('h1')?.textContent === 'Sign in'`)
 	p.do(chromedp.KeyEvent(string(admin) + "\r"))
-	p.until(`document.querySelector('main').textContent.includes('Client sessions') && !document.querySelector('main').textContent.includes('lacks')`)
+	p.until(`document.querySelector('main').textContent.includes('Sessions') && !document.querySelector('main').textContent.includes('lacks')`)
 }

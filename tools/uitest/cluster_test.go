@@ -1,13 +1,10 @@
 package uitest
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -16,7 +13,7 @@ import (
 // change chooses an action for the member in the row that the selector finds, and keeps its name in window.member.
 func (p *tab) change(row, action string) {
 	p.t.Helper()
-	p.until(`(() => { const r = document.querySelector('.members tbody ` + row + `'), m = r?.querySelector('select');
+	p.until(`(() => { const r = document.querySelector('.members tbody ` + row + `'), m = r?.querySelector('select:enabled');
 		if (![...(m?.options ?? [])].some(o => o.value === '` + action + `')) return false;
 		window.member = r.querySelector('b').textContent; m.value = '` + action + `'; m.dispatchEvent(new Event('change')); return true; })()`)
 }
@@ -26,12 +23,8 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	c := start(t)
 	p := open(t, c.url(1)+"/ui/")
 	p.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.' && document.querySelectorAll('.members tbody tr').length === 3`)
-	well := time.Now().UnixMilli()
-	require.Eventually(t, func() bool {
-		var activity struct{ T []int64 }
-		return json.Unmarshal([]byte(c.do("GET", "/v1/activity", "")), &activity) == nil && len(activity.T) > 0 && slices.Max(activity.T) > well
-	}, time.Minute, 100*time.Millisecond, "no sample says who leads")
-	p.until(`/^Nothing since|took over/.test(document.querySelector('.events').textContent)`) // it may have seen the first one take over
+	c.awaitSamples()
+	p.until(`/^Nothing since|took over|started responding/.test(document.querySelector('.events').textContent)`) // it may have seen the first one take over
 	p.yes()
 	p.change("tr:not(.leader)", "Transfer leadership")
 	p.until(`document.querySelector('.members .leader b')?.textContent === member && asked.at(-1).startsWith('Make ' + member + ' the leader?')`)
@@ -111,9 +104,7 @@ func TestThePageOutlivesItsNode(t *testing.T) {
 	p := open(t, c.url(1)+"/ui/")
 	p.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.'`)
 	t.Run("while it is gone", func(t *testing.T) {
-		here := *c
-		here.t = t
-		here.kill(1)
+		c.in(t).kill(1)
 		p.until(`document.querySelector('h1').textContent === 'n1 does not respond.' && document.querySelectorAll('.elsewhere a').length === 2`)
 	})
 	p.until(`document.querySelector('h1').textContent === 'All three members are healthy.' && document.querySelectorAll('.elsewhere a').length === 0`)

@@ -48,20 +48,21 @@ func TestDeadLetters(t *testing.T) {
 	p.until(rows + `[0].cells[3].textContent === 'the visibility timeout expired'`)
 	p.shoot("queues")
 
-	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(rows + `[0].querySelector('button:enabled').click() ?? true`)
 	p.until(rows + `.length === 2`)
 	require.Contains(t, c.do("GET", "/v1/queues/%3Cb%3Email", ""), `"ready":1,"in_flight":0,"delayed":0,"dead":2`)
 
 	p.yes()
-	p.until(rows + `[0].querySelectorAll('button')[1].click() ?? asked[0].startsWith('Delete job ')`)
+	p.until(rows + `[0].querySelectorAll('button:enabled')[1].click() ?? asked[0].startsWith('Delete job ')`)
 	p.until(rows + `.length === 1 && ` + rows + `[0].textContent.includes('{"order":3}')`)
 
 	// A button that was drawn before somebody else retried the job must not delete it.
 	p.until(`(window.stale = ` + rows + `[0].querySelectorAll('button')[1]) && true`)
-	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(rows + `[0].querySelector('button:enabled').click() ?? true`)
 	p.until(`document.body.textContent.includes('This queue has no dead letters.')`)
-	p.until(`stale.click() ?? true`)
-	p.until(`document.querySelector('[role=alert]').textContent.includes('no longer a dead letter')`)
+	p.says("was retried")
+	p.until(`stale.onclick() ?? true`)
+	p.says("no longer a dead letter")
 	require.Contains(t, c.do("GET", "/v1/queues/%3Cb%3Email", ""), `"ready":2,"in_flight":0,"delayed":0,"dead":0`)
 }
 
@@ -158,7 +159,7 @@ func (p *tab) fits() {
 // dataPages creates a queue with a dead letter and an index, and returns their pages.
 func (c *cluster) dataPages(name string) []string {
 	c.deadLetters(name, strings.Repeat("word", 200))
-	c.do("PUT", "/v1/indexes/"+name, `{"prefix":"`+name+`/","fields":[{"field":"/n","type":"decimal"}]}`)
+	c.do("PUT", "/v1/indexes/"+name, `{"prefix":"`+name+`/indexed/","fields":[{"field":"/n","type":"decimal"}]}`)
 	return []string{"/ui/queues?queue=" + name, "/ui/indexes?index=" + name}
 }
 

@@ -29,7 +29,7 @@ func TestFigures(t *testing.T) {
 	for range 9 {
 		p := open(t, c.url(1)+"/ui/")
 		p.until(`performance.getEntriesByName('first-contentful-paint').length && document.querySelector('h1')?.textContent.startsWith('All')`)
-		first = append(first, p.number(`performance.getEntriesByName('first-contentful-paint')[0].startTime`))
+		first = append(first, eval[float64](p, `performance.getEntriesByName('first-contentful-paint')[0].startTime`))
 		p.do(chromedp.Navigate(c.url(1) + "/ui/keys"))
 		p.until(`document.querySelector('.row.folder .count')?.textContent === '1,000,000'`)
 		folder = append(folder, p.after(`document.querySelector('.row.folder').click()`, `document.querySelectorAll('.row').length > 10`))
@@ -37,7 +37,7 @@ func TestFigures(t *testing.T) {
 			const step = now => { if (last) times.push(now - last); last = now; tree.scrollTop += 300; if (times.length < 120) requestAnimationFrame(step); };
 			requestAnimationFrame(step); return true; })()`)
 		p.until(`window.frames_.length === 120`)
-		frames = append(frames, p.number(`window.frames_.toSorted((a, b) => a - b)[113]`))
+		frames = append(frames, eval[float64](p, `window.frames_.toSorted((a, b) => a - b)[113]`))
 	}
 	used := func() float64 { // seconds of processor time of node 1
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Member("n1").Process().PID()))
@@ -62,19 +62,11 @@ func TestFigures(t *testing.T) {
 		median(first), median(folder), median(frames), with-without, without)
 }
 
-// number returns the value of an expression.
-func (p *tab) number(js string) float64 {
-	p.t.Helper()
-	n, err := chromedp.Run(p.ctx, chromedp.Evaluate[float64](js))
-	require.NoError(p.t, err)
-	return n
-}
-
 // after returns how many milliseconds after an action the page is so, at the end of a frame.
 func (p *tab) after(action, so string) float64 {
 	p.t.Helper()
 	p.until(`(() => { const begin = performance.now(); window.took = 0; ` + action + `;
 		const look = () => { if (` + so + `) window.took = performance.now() - begin; else requestAnimationFrame(look); }; look(); return true; })()`)
 	p.until(`window.took > 0`)
-	return p.number(`window.took`)
+	return eval[float64](p, `window.took`)
 }

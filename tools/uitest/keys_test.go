@@ -43,9 +43,9 @@ func TestEditingAgainstSomebodyElse(t *testing.T) {
 	p.until(`document.querySelector('.notice')?.textContent.startsWith('Changed meanwhile')`)
 	c.loseLeader()
 	p.do(chromedp.KeyEvent("mine "), chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
-	p.until(`document.querySelector('.notice')?.textContent.startsWith('Not saved')`)
+	p.says("was not saved")
 	require.Equal(t, "three", c.do("GET", "/v1/kv/edit/a", ""))
-	p.until(`[...document.querySelectorAll('.notice button')].find(b => b.textContent === 'Overwrite')?.click() ?? true`)
+	p.press("Overwrite")
 	p.until(`document.querySelector('pre.content')?.textContent.endsWith('mine two')`)
 	require.Contains(t, c.do("GET", "/v1/kv/edit/a", ""), "mine two")
 }
@@ -55,16 +55,17 @@ func TestBrokenJSONNeedsConfirmation(t *testing.T) {
 	c.do("PUT", "/v1/kv/json/a", `{"n":1}`)
 	p := open(t, c.url(1)+"/ui/keys?key=json/a")
 	save := func(value string) {
-		p.until(`document.querySelector('.acts .go')?.textContent === 'Edit' && (document.querySelector('.acts .go').click() ?? true)`)
-		p.until(`(document.querySelector('textarea').value = '` + value + `') && (document.querySelector('.acts .go').click() ?? true)`)
+		p.edit(value)
+		p.press("Save")
 	}
 	p.until(`(window.confirm = q => { window.declined = q; return false; }) && true`)
 	save(`{"n":2}`)
+	p.until(`document.querySelector('pre.content').textContent.includes('2')`)
 	save(`{"n":3,}`)
 	p.until(`declined.startsWith('This is not valid JSON')`)
 	require.Equal(t, `{"n":2}`, c.do("GET", "/v1/kv/json/a", ""))
 	p.yes()
-	p.until(`document.querySelector('.acts .go').click() ?? true`)
+	p.press("Save")
 	p.until(`document.querySelector('pre.content')?.textContent === '{"n":3,}'`)
 }
 
@@ -75,13 +76,7 @@ func TestALateAnswerAboutAnotherKey(t *testing.T) {
 	c.do("PUT", "/v1/kv/late/b", "from b")
 	p := open(t, c.url(1)+"/ui/keys?in=late/")
 	p.until(`document.querySelectorAll('.row').length === 2`)
-	p.until(`(() => { const real = fetch; window.fetch = async (url, o) => {
-		const r = await real(url, o);
-		if (!o?.body?.includes('"late/a"')) return r;
-		const body = await r.text();
-		await new Promise(release => window.release = release);
-		return new Response(body, r);
-	}; return true; })()`)
+	p.afterResponse(`"late/a"`, `await new Promise(release => window.release = release)`)
 	p.until(`document.querySelectorAll('.row')[0].click() ?? true`)
 	p.until(`!!window.release`)
 	p.until(`document.querySelectorAll('.row')[1].click() ?? true`)
@@ -101,7 +96,7 @@ func TestPuttingAnOldValueBack(t *testing.T) {
 	p.until(`document.querySelector('.gone')?.textContent === 'This key does not exist.' && document.querySelectorAll('.history button').length === 3`)
 	c.loseLeader()
 	p.until(`document.querySelectorAll('.history button')[2].click() ?? document.querySelector('pre.content')?.textContent === 'good'`)
-	p.until(`[...document.querySelectorAll('.acts button')].find(b => b.textContent === 'Restore this value')?.click() ?? true`)
+	p.press("Restore this value")
 	p.until(`document.querySelector('pre.content')?.textContent === 'good' && !document.querySelector('.asof')`)
 	require.Equal(t, "good", c.do("GET", "/v1/kv/"+key, ""))
 }
@@ -164,13 +159,10 @@ func TestANewKeyByKeyboard(t *testing.T) {
 	p.until(`document.querySelectorAll('.history button')[0].click() ?? document.querySelector('pre.content')?.textContent === 'Delete'`)
 	p.yes()
 	// An answer that is lost says nothing about the key.
-	p.until(`(() => { const real = fetch; window.fetch = async (url, o) => {
-		const r = await real(url, o);
-		if (o?.body?.includes('"delete"')) { window.fetch = real; throw new TypeError('cut off'); }
-		return r;
-	}; return true; })()`)
+	end := p.lose(`"delete"`)
 	p.until(`[...document.querySelectorAll('.acts button')].find(b => b.textContent === 'Delete')?.click() ?? true`)
-	p.until(`document.querySelector('.said').textContent.startsWith('It may have been deleted, or not') && document.querySelector('.gone')`)
+	p.until(`document.body.innerText.includes('may have been deleted') && !!document.querySelector('.gone')`)
+	end()
 	c.do("PUT", "/v1/kv/new/settings", "again")
 	p.until(`document.querySelector('pre.content')?.textContent === 'again'`)
 	p.yes()

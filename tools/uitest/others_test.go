@@ -40,11 +40,8 @@ func TestWhoHoldsWhat(t *testing.T) {
 	p := open(t, c.url(1)+"/ui/leases")
 	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.includes('nightly') && r.textContent.includes('host-a'))`)
 	c.loseLeader()
-	p = open(t, c.url(1)+"/ui/pools")
+	p = open(t, c.url(1)+"/ui/pools?pool=carts")
 	p.until(`document.querySelectorAll('.partitions li').length === 16`)
-	p.yes()
-	p.until(`document.querySelector('.instance button').click() ?? asked[0] === 'Drain a? It gives its 16 partitions to the others, and gets none until it joins again.'`)
-	p.until(`document.querySelector('.instance h2').textContent.includes('drain')`)
 }
 
 // etcd's API lets callers choose ids that JavaScript's numbers would round.

@@ -47,15 +47,14 @@ func nginx(t *testing.T, location string) string {
 func TestBehindNginxTheUIWorksOrNamesTheSetting(t *testing.T) {
 	c := serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1, Args: []string{"--allow-host", proxyHost}}))
 	c.do("PUT", "/v1/kv/proxied", "first value")
-	says := func(p *tab, text string) { p.until(fmt.Sprintf("document.body.innerText.includes(%q)", text)) }
 	const page = "/ui/keys?key=proxied"
 
-	says(open(t, nginx(t, "/ { proxy_pass "+c.url(1)+"; }")+page), "proxy_set_header Host $http_host")
+	open(t, nginx(t, "/ { proxy_pass "+c.url(1)+"; }")+page).says("proxy_set_header Host $http_host")
 	prefixed := nginx(t, "/trivet/ { proxy_pass "+c.url(1)+"/; }")
 	var p *tab
 	for _, path := range []string{"/trivet/", "/trivet/ui", "/trivet" + page} {
 		p = open(t, prefixed+path)
-		says(p, "does not work under a path prefix")
+		p.says("does not work under a path prefix")
 	}
 
 	// The location block that this page suggests cures both.
@@ -63,12 +62,12 @@ func TestBehindNginxTheUIWorksOrNamesTheSetting(t *testing.T) {
 	require.NoError(t, err)
 	cured := nginx(t, strings.NewReplacer("location ", "", "MEMBER_URL", c.url(1)).Replace(advice))
 	p = open(t, cured+page)
-	says(p, "first value")
+	p.says("first value")
 	p.until(`!document.body.innerText.includes('could not load')`)
 	p = open(t, cured+"/ui/watch?in=live")
-	says(p, "Waiting for the first change")
+	p.says("Waiting for the first change")
 	c.do("PUT", "/v1/kv/live", "second value")
-	says(p, "second value")
+	p.says("second value")
 
 	foreign, err := http.NewRequest("PUT", strings.Replace(cured, proxyHost, "127.0.0.1", 1)+"/v1/kv/live", nil)
 	require.NoError(t, err)

@@ -74,27 +74,27 @@ func TestJobsByStateAndID(t *testing.T) {
 	p.fits()
 	p.shoot("queues-blocked")
 	show("delayed", `/later.*due in 3 h/`)
-	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(rows + `[0].querySelector('button:enabled').click() ?? true`)
 	p.until(`document.body.textContent.includes('This queue has no delayed jobs.')`)
 	show("ready", `/later/`)
 
 	submit := func(name, value string) {
-		p.until(fmt.Sprintf(`(box => { box.value = %q; box.form.requestSubmit(); return true; })(document.querySelector('[name=%s]'))`, value, name))
+		p.until(fmt.Sprintf(`(box => { box.value = %q; box.form.querySelector('button:enabled').click(); return true; })(document.querySelector('[name=%s]'))`, value, name))
 	}
 	submit("job", " "+blocked+" ")
 	p.until(rows + `.length === 1 && /behind.*blocked, group/.test(` + rows + `[0].textContent)`)
-	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(rows + `[0].querySelector('button:enabled').click() ?? true`)
 	p.until(`document.body.textContent.includes('This queue has no such job.')`)
 
-	p.until(`document.querySelector('[name=pause]').click() ?? true`)
+	p.until(`document.querySelector('[name=pause]:enabled').click() ?? true`)
 	p.until(`document.querySelector('[name=pause]').textContent === 'Resume queue' && document.body.textContent.includes('billing paused')`)
 	require.Contains(t, c.do("POST", path+"/receive", ""), `"jobs":[]`)
-	p.until(`document.querySelector('[name=pause]').click() ?? true`)
+	p.until(`document.querySelector('[name=pause]:enabled').click() ?? true`)
 	p.until(`document.querySelector('[name=pause]').textContent === 'Pause queue'`)
 	require.NotContains(t, c.do("GET", path, ""), "paused")
 
 	submit("retention", "soon")
-	p.until(`document.querySelector('[role=alert]').textContent.includes('dead')`)
+	p.until(`/was not set.*dead/i.test(document.getElementById('outcome').textContent)`)
 	submit("retention", "7d")
 	p.until(`document.querySelector('[name=retention]').value === '168h' && asked.at(-1).includes('after 7d')`)
 	submit("retention", "")

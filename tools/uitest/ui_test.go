@@ -1,6 +1,7 @@
 package uitest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,8 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -52,7 +53,10 @@ func TestMain(m *testing.M) {
 // cluster is the members that a test uses, numbered from 1.
 type cluster struct {
 	*harness.Cluster
-	t *testing.T
+	t      *testing.T
+	client *http.Client
+	// token is the API token of a secured cluster, and front the URL of a load balancer. Both may be empty.
+	token, front string
 }
 
 // common is the cluster that most tests use, each with keys of its own. It ends with the tests.
@@ -74,15 +78,20 @@ func start(t *testing.T) *cluster {
 	return serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 3}))
 }
 
+// startAlone starts a cluster of one member.
+func startAlone(t *testing.T) *cluster {
+	return serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1}))
+}
+
 // serve starts the members that are down, and waits until all are ready.
 func serve(t *testing.T, members *harness.Cluster) *cluster {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // also used in cleanups
+	ctx, cancel := context.WithTimeout(context.Background(), patience) // also used in cleanups
 	defer cancel()
 	require.NoError(t, members.StartAll(ctx))
 	for _, m := range members.Members() {
 		require.NoError(t, m.AwaitReady(ctx))
 	}
-	return &cluster{members, t}
+	return &cluster{Cluster: members, t: t, client: http.DefaultClient}
 }
 
 func (c *cluster) url(n int) string { return c.URLs()[n-1] }
@@ -97,7 +106,10 @@ func (c *cluster) doAt(url, method, path, body string) string {
 	c.t.Helper()
 	r, err := http.NewRequest(method, url+path, strings.NewReader(body))
 	require.NoError(c.t, err)
-	resp, err := http.DefaultClient.Do(r)
+	if c.token != "" {
+		r.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	resp, err := c.client.Do(r)
 	require.NoError(c.t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -106,40 +118,27 @@ func (c *cluster) doAt(url, method, path, body string) string {
 	return string(b)
 }
 
-// tab is a tab of the browser.
-type tab struct {
-	t   *testing.T
-	ctx context.Context
-}
-
-func open(t *testing.T, url string) *tab {
-	t.Helper()
-	ctx, end := chromedp.NewContext(browser)
-	t.Cleanup(end)
-	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
-	t.Cleanup(cancel)
-	p := &tab{t, ctx}
-	p.do(chromedp.Navigate(url))
+// open opens a page, through the load balancer and with the token if c has them.
+func (c *cluster) open(path string) *tab {
+	c.t.Helper()
+	origin := cmp.Or(c.front, c.url(1))
+	if c.token == "" {
+		return open(c.t, origin+path)
+	}
+	p := open(c.t, origin+"/ui/mark.svg")
+	p.run(fmt.Sprintf(`sessionStorage.setItem('token', %q)`, c.token))
+	p.do(chromedp.Navigate(origin + path))
 	return p
 }
 
-func (p *tab) do(actions ...chromedp.Action[chromedp.Void]) {
-	p.t.Helper()
-	require.NoError(p.t, chromedp.Do(p.ctx, actions...))
+// in returns c for use in a subtest.
+func (c *cluster) in(t *testing.T) *cluster {
+	sub := *c
+	sub.t = t
+	return &sub
 }
 
-// until waits until the expression is true.
-func (p *tab) until(js string) {
-	p.t.Helper()
-	if _, err := chromedp.Run(p.ctx, chromedp.Poll[any](js, chromedp.WithPollingTimeout(20*time.Second))); err != nil {
-		text, _ := chromedp.Run(p.ctx, chromedp.Evaluate[string](`document.body.innerText`))
-		p.t.Fatalf("%s: %v; the page says:\n%s", js, err, text)
-	}
-}
+var names atomic.Int64
 
-// yes answers the page's next questions.
-func (p *tab) yes() {
-	p.t.Helper()
-	_, err := chromedp.Run(p.ctx, chromedp.Evaluate[any](`window.asked = []; window.confirm = q => { asked.push(q); return true; }; 0`))
-	require.NoError(p.t, err)
-}
+// unique returns a name that no test has used, not even an earlier run of the same one.
+func (c *cluster) unique(prefix string) string { return fmt.Sprintf("%s%04d", prefix, names.Add(1)) }

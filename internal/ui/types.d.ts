@@ -1,0 +1,43 @@
+// The parts of the API's responses that the type-checked files use, and what a page returns to main.js.
+
+/** What h and patch accept as children. */
+export type Content = Node | string | number | false | null | undefined | Content[];
+
+export type KeyID = { key?: string; key64?: string };
+
+/** A key's value, or a watch event. */
+export interface Item extends KeyID {
+  type?: 'put' | 'delete';
+  value?: string;
+  value64?: string;
+  mod_revision: number;
+  version?: number;
+  lease?: number | string;
+  evictable?: boolean;
+  reason?: string;
+}
+
+export type WatchFrame = { type: 'change'; events: Item[] } | { type: 'gap' };
+
+/** What api.js throws. */
+export interface Failure extends Error {
+  code?: string;
+  status?: number;
+  outcome?: 'not_applied' | 'unknown';
+  unavailable?: boolean;
+  mod_revision?: number;
+}
+
+export interface ClusterEvent {
+  t: number;
+  kind: 'gone' | 'back' | 'leads' | 'leaderless';
+  node: string;
+  term?: number;
+  cause?: 'election' | 'reelection' | 'transfer';
+}
+
+export interface Page {
+  /** Called when the address changes within the page. */
+  go?(): void;
+  end(): void;
+}

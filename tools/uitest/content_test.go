@@ -1,0 +1,77 @@
+package uitest
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestLeasesShowTheirKeys(t *testing.T) { leasesWithTheirKeys(startAlone(t)) }
+
+func leasesWithTheirKeys(c *cluster) {
+	var granted struct{ Lease uint64 }
+	require.NoError(c.t, json.Unmarshal([]byte(c.do("POST", "/v1/leases", `{"ttl":"365d"}`)), &granted))
+	for i := range 7 {
+		c.do("PUT", fmt.Sprintf("/v1/kv/leased/%d?lease=%d", i, granted.Lease), "")
+	}
+	c.do("PUT", "/v1/kv/visit/ann?ttl=90m", "")
+	c.do("POST", "/v1/advance", "{}") // makes fencing tokens long
+	var lock struct{ Token uint64 }
+	require.NoError(c.t, json.Unmarshal([]byte(c.do("POST", "/v1/locks/nightly", `{"ttl":"1h"}`)), &lock))
+
+	p := c.open("/ui/leases")
+	p.says("leased/0", "and 2 more", "visit/ann", "365 d", "1 h 30 min", fmt.Sprint(lock.Token), "in total", "a member")
+	p.fits()
+	p.shoot("leases")
+	p.run(`[...document.querySelectorAll('a')].find(a => a.textContent === 'and 2 more').click()`)
+	p.until(`document.body.innerText.includes('leased/6') && !document.body.innerText.includes('visit/ann')`)
+	p.run(`const box = document.querySelector('input'); box.value = 'visit/'; box.form.requestSubmit()`)
+	p.until(`!document.body.innerText.includes('leased/') && (document.querySelector('a[href$="visit%2Fann"]').click() ?? true)`)
+	p.until(`document.querySelector('h1').textContent === 'visit/ann'`)
+}
+
+func TestAWatchSaysThatItDroppedLines(t *testing.T) { watchThatDropsLines(shared(t)) }
+
+func watchThatDropsLines(c *cluster) {
+	prefix := c.unique("flood/") + "/"
+	p := c.open("/ui/watch?in=" + prefix)
+	p.says("Waiting for the first change")
+	c.putKeys(prefix, 600)
+	p.says("600 changes", "100 older ones were dropped")
+	p.shoot("watch")
+}
+
+func TestAWatchResumesWithTheChangesThatACompactionLeft(t *testing.T) {
+	t.Parallel()
+	c := startAlone(t)
+	p := c.open("/ui/watch")
+	p.says("Waiting for the first change")
+	p.run(`const real = fetch; window.offline = true; window.fetch = (url, o) => offline ? Promise.reject(new TypeError('offline')) : real(url, o)`)
+	c.Member("n1").Kill()
+	p.says("Disconnected")
+	serve(t, c.Cluster)
+	var written struct{ Revision uint64 }
+	require.NoError(t, json.Unmarshal([]byte(c.do("PUT", "/v1/kv/discarded", "")), &written))
+	c.do("PUT", "/v1/kv/retained", "")
+	c.do("POST", "/v1/compact", fmt.Sprintf(`{"revision":%d}`, written.Revision))
+	p.run(`offline = false`)
+	p.says("retained", "Some changes may be missing")
+}
+
+func TestABinaryValueCanBeDownloaded(t *testing.T) {
+	c := shared(t)
+	c.do("PUT", "/v1/kv/binary", strings.Repeat("\xff", 10_000))
+	p := c.open("/ui/keys?key=binary")
+	p.says("Only the first 4,096 of 10,000 bytes")
+	p.shoot("binary")
+	p.run(`URL.createObjectURL = blob => { window.saved = blob; return '#'; }; HTMLAnchorElement.prototype.click = () => {}`)
+	p.press("Download")
+	p.until(`saved.size === 10000`)
+}
+
+func TestAMalformedAddressIsExplained(t *testing.T) {
+	shared(t).open("/ui/keys?key64=%25%25").says("not valid base64")
+}

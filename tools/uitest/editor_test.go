@@ -1,0 +1,170 @@
+package uitest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// draft is an expression for the text in the editor, if that is open.
+const draft = `[...document.querySelectorAll('textarea')].find(box => box.checkVisibility())?.value`
+
+// edit opens the editor, and replaces its text.
+func (p *tab) edit(text string) {
+	p.t.Helper()
+	p.press("Edit")
+	p.write(text)
+}
+
+func (p *tab) write(text string) {
+	p.t.Helper()
+	p.until(draft + ` !== undefined`)
+	p.run(fmt.Sprintf(`document.querySelector('textarea').value = %q`, text))
+}
+
+// shows waits until the editor is closed, and the pane shows a value.
+func (p *tab) shows(value string) {
+	p.t.Helper()
+	p.until(fmt.Sprintf(`%s === undefined && document.querySelector('pre.content').textContent === %q`, draft, value))
+}
+
+// item returns a key's JSON.
+func (c *cluster) item(key string) string { return c.do("GET", "/v1/kv/"+key+"?values=json", "") }
+
+func TestOverwriteStoresTheDraftAndKeepsTheCurrentExpiry(t *testing.T) {
+	overwriteAfterAConflict(shared(t))
+}
+
+func overwriteAfterAConflict(c *cluster) {
+	t, key := c.t, c.unique("conflict/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?key=" + key)
+	for _, round := range []struct {
+		query   string
+		expires bool
+	}{{"?ttl=1h", true}, {"?ttl=2h", true}, {"", false}} {
+		p.edit("mine")
+		c.do("PUT", "/v1/kv/"+key+round.query, "theirs")
+		p.press("Save")
+		p.until(`!!` + button("Overwrite"))
+		p.write("merged")
+		p.shoot("conflict")
+		shown := p.text()
+		p.press("Overwrite")
+		p.shows("merged")
+		require.Contains(t, shown, "theirs")
+		require.Contains(t, c.item(key), `"merged"`)
+		p.until(fmt.Sprintf(`document.querySelector('.meta').textContent.includes('expires in') === %t`, round.expires))
+	}
+
+	// Overwrite replaces only the value that it shows.
+	p.edit("mine")
+	c.do("PUT", "/v1/kv/"+key, "seen")
+	p.press("Save")
+	p.says("The key has this value")
+	c.do("PUT", "/v1/kv/"+key, "unseen")
+	p.says("Changed meanwhile")
+	p.press("Overwrite")
+	p.says("unseen")
+	require.Equal(t, "unseen", c.do("GET", "/v1/kv/"+key, ""))
+}
+
+func TestAKeyThatEndedDuringAnEditCanBeCreatedAgain(t *testing.T) {
+	c := shared(t)
+	key := c.unique("ended/")
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "first")
+	p := c.open("/ui/keys?key=" + key)
+	p.edit("mine")
+	c.do("DELETE", "/v1/kv/"+key, "")
+	p.press("Save")
+	p.says("It was deleted", "it has no expiry")
+	p.press("Create again")
+	p.shows("mine")
+}
+
+func TestLeavingADraftAlwaysAsks(t *testing.T) {
+	c := shared(t)
+	prefix := c.unique("draft/") + "/"
+	c.do("PUT", "/v1/kv/"+prefix+"a", "old")
+	c.do("PUT", "/v1/kv/"+prefix+"a", "new")
+	c.do("PUT", "/v1/kv/"+prefix+"b", "other")
+	p := c.open("/ui/keys?in=" + prefix)
+	p.until(`document.querySelectorAll('.row')[1] && (document.querySelector('.row').click() ?? true)`)
+	const reloadAsks = `!dispatchEvent(new Event('beforeunload', { cancelable: true }))`
+	p.edit("new")
+	require.False(t, eval[bool](p, reloadAsks), "nothing has been typed")
+	p.write("typed")
+	p.until(`document.querySelectorAll('.history button')[1].click() ?? true`)
+	require.Equal(t, "typed", eval[string](p, draft+` ?? 'lost'`))
+	require.True(t, eval[bool](p, reloadAsks))
+
+	p.no()
+	for i, leave := range []string{
+		`document.querySelector('nav [data-page=pools]').click()`, `document.querySelectorAll('.row')[1].click()`,
+		`history.back()`, button("Cancel") + `.click()`, button("New key") + `.click()`,
+	} {
+		p.run(leave)
+		p.until(fmt.Sprintf(`asked.length === %d && %s === 'typed' && location.search.endsWith('a')`, i+1, draft))
+	}
+	p.yes()
+	p.run(`document.querySelectorAll('.row')[1].click()`)
+	p.shows("other")
+	require.False(t, eval[bool](p, reloadAsks))
+}
+
+func TestTextTypedDuringASaveIsKept(t *testing.T) {
+	c := shared(t)
+	key := c.unique("slow/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?key=" + key)
+	p.edit("sent")
+	end := p.afterResponse(`"put"`, `await new Promise(release => window.release = release)`)
+	p.press("Save")
+	p.until(`!!window.release`)
+	end()
+	require.Contains(t, p.text(), "Saving…")
+	require.False(t, eval[bool](p, `!!`+button("Save")))
+	p.write("sent, and more")
+	p.run(`release()`)
+	p.says("was saved")
+	p.press("Save")
+	p.shows("sent, and more")
+
+	// A save whose response is lost can be repeated.
+	p.edit("last")
+	end = p.lose(`"put"`)
+	p.press("Save")
+	p.says("may have been saved")
+	end()
+	p.press("Save")
+	p.shows("last")
+}
+
+func TestRestoreReplacesNoUnseenValueAndDropsNoExpirySilently(t *testing.T) {
+	c := shared(t)
+	key := c.unique("restore/")
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "old")
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "new")
+	p := c.open("/ui/keys?key=" + key)
+	openOldest := func(versions int) {
+		p.until(fmt.Sprintf(`document.querySelectorAll('.history button')[%d].click() ?? true`, versions-1))
+		p.shows("old")
+	}
+	openOldest(2)
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "unseen")
+	p.until(`document.querySelectorAll('.history button').length === 3`)
+	p.press("Restore")
+	p.says("was not restored. It was changed meanwhile.")
+	p.shoot("restore")
+	require.Equal(t, "unseen", c.do("GET", "/v1/kv/"+key, ""))
+
+	p.press("Show current")
+	c.do("DELETE", "/v1/kv/"+key, "")
+	p.says("This key does not exist.")
+	openOldest(4)
+	p.no()
+	p.press("Restore")
+	p.until(`asked[0].includes('permanent')`)
+	require.Contains(t, c.do("GET", "/v1/kv?count_only=true&prefix="+key, ""), `"count":0`)
+}

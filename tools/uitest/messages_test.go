@@ -1,0 +1,75 @@
+package uitest
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestALostResponseIsReportedAsUnknown(t *testing.T) {
+	c := shared(t)
+	prefix := c.unique("lost/") + "/"
+	c.putKeys(prefix, 3)
+	p := c.open("/ui/keys?in=" + prefix)
+	p.yes()
+	p.lose("DELETE")
+	p.press("Delete all")
+	p.says("may have been deleted", "No key has this prefix.")
+}
+
+func TestActionsWithoutALeaderSayWhyUntilItIsBack(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	c.do("PUT", "/v1/pools/carts", `{"partitions":4,"ttl":"1h"}`)
+	c.do("PUT", "/v1/pools/carts/instances/a", `{"address":"127.0.0.1:9001"}`)
+	c.do("POST", "/v1/queues/mail/jobs", `{"value":""}`)
+	pools, queues, overview := c.open("/ui/pools"), c.open("/ui/queues?queue=mail"), c.open("/ui/")
+	pools.says("Drain")
+	queues.says("Pause queue")
+	c.Member("n2").Kill()
+	c.Member("n3").Kill()
+	for _, p := range []*tab{pools, queues, overview} {
+		p.says("No leader.")
+		p.yes()
+	}
+	pools.press("Drain")
+	pools.says("is being started")
+	require.False(t, eval[bool](pools, `!!`+button("Drain")))
+	queues.press("Pause queue")
+	overview.change("tr:last-child", "Remove member")
+
+	const reason = "The cluster has no leader."
+	queues.says("mail was not paused. " + reason)
+	overview.says("n3 was not removed. " + reason)
+	pools.says("was not started. " + reason)
+	pools.awaitRefresh("/v1/pools/")
+	require.Contains(t, pools.text(), reason)
+	pools.shoot("no-leader")
+
+	serve(t, c.Cluster)
+	overview.says("n3 was not removed. The cluster has recovered since.")
+}
+
+func TestADrainSaysWhatFollowsAndCanBeUndone(t *testing.T) { drainAndUndo(shared(t)) }
+
+func drainAndUndo(c *cluster) {
+	name := c.unique("drain-")
+	pool := "/v1/pools/" + name
+	c.do("PUT", pool, `{"partitions":16,"ttl":"1h"}`)
+	c.do("PUT", pool+"/instances/a", `{"address":"127.0.0.1:9001"}`)
+	p := c.open("/ui/pools?pool=" + name)
+	p.yes()
+	p.press("Drain")
+	p.until(`/no partition will have an owner.*Undo drain/.test(asked[0])`)
+	p.says("The drain of a was started.")
+	p.press("Undo drain")
+	p.says("The drain of a was undone.", "ready")
+
+	c.do("PUT", pool+"/instances/b", `{"address":"127.0.0.1:9002"}`)
+	c.do("PUT", pool+"/followers/lb", `{"revision":1,"ttl":"1m","down":[{"instance":"b","reason":"status 500"}]}`)
+	p.says("lb reports it down: status 500")
+	require.Regexp(c.t, `9002\W+down`, p.text())
+	p.shoot("pool")
+	p.press("Drain")
+	p.until(`/^Drain a. It gives its \d+ partitions? to the others, but they are all reported down/.test(asked[1])`)
+}
