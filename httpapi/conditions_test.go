@@ -24,7 +24,7 @@ var otherFields = map[string][]string{
 		"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64", "all",
 	},
 	"it is one of several forms of something required, so the request is refused if it has none": {
-		"value", "value64", "json", "number", "field", "id", "op", "target", "lock", "lock64", "pool", "partition", "address",
+		"value", "value64", "json", "keep_value", "number", "field", "id", "op", "target", "lock", "lock64", "pool", "partition", "address",
 		"keys", "keys64", "locks", "locks64", "pools", "indexes", "enqueue",
 	},
 	"it belongs to a read": {

@@ -32,6 +32,18 @@ func TestResponsesShowTheMarkAndTheEviction(t *testing.T) {
 	require.Contains(t, d.do("GET", "/metrics", "").body, "\ntrivet_evictions_total 1\n")
 }
 
+func TestAPutCanMarkAKeyWithoutSendingItsValue(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	mark := func(fields string) int {
+		return d.do("POST", "/v1/txn", `{"then":[{"op":"put","key":"a","evictable":true,`+fields+`}]}`, "Content-Type: application/json").status
+	}
+	require.Equal(t, 404, mark(`"keep_value":true`))
+	d.do("PUT", "/v1/kv/a", "kept")
+	require.Equal(t, []int{400, 400, 200}, []int{mark(`"keep_value":false`), mark(`"keep_value":true,"value":""`), mark(`"keep_value":true`)})
+	got := d.do("GET", "/v1/kv/a", "")
+	require.Equal(t, []string{"kept", "true"}, []string{got.body, got.header.Get("Trivet-Evictable")})
+}
+
 func TestTheMarkIsRefusedUntilAllMembersAreUpgraded(t *testing.T) {
 	d := openDoor(t, newSoloNodeAt(store.MinLevel+1), Config{})
 	require.Contains(t, d.do("PUT", "/v1/kv/a?evictable=true", "").body, `"code":"upgrading"`)

@@ -126,7 +126,7 @@ func (a *applier) evictExcess(until uint64) {
 
 // evict evicts keys in the ranges until it has freed the needed bytes, the command's work has reached until, or
 // only keys that the command has written are left. ttls says whether the charge for their TTLs counts as freed.
-// It returns the freed bytes. Without a bound in until, it returns a deferral if the entry has no room for the work.
+// It returns the freed bytes. Without a bound in until, it returns the problem of roomForEviction.
 func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until uint64) (uint64, *trivetpb.Problem) {
 	var held [sizeClasses]uint64
 	for class := range held {
@@ -146,8 +146,10 @@ func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until 
 			held[class] = 0
 			continue
 		}
-		if until == never && a.budget.light && a.budget.work > lightWork {
-			return 0, trivetpb.NewDeferral()
+		if until == never {
+			if p := a.roomForEviction(); p != nil {
+				return 0, p
+			}
 		}
 		size := evictableSize(c.Key(), c.Newest())
 		size.Leases *= bit(ttls)
@@ -156,6 +158,20 @@ func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until 
 		a.evicted++
 	}
 	return a.chargeFor(evicted), nil
+}
+
+// roomForEviction counts one more key that an operation evicts. It returns a problem if the entry has no room for
+// the work, or if the operation deletes too many keys, as a small one can by marking large values that it keeps.
+func (a *applier) roomForEviction() *trivetpb.Problem {
+	if a.budget.light && a.budget.work > lightWork {
+		return trivetpb.NewDeferral()
+	}
+	if a.ranged++; a.ranged <= MaxDeleteKeys {
+		return nil
+	}
+	p := problemf(trivetpb.Code_TOO_LARGE, "the write would delete or evict more than %d keys: split it", MaxDeleteKeys)
+	p.Limit = MaxDeleteKeys
+	return p
 }
 
 // oldestEvictable returns the oldest write of a class, which must have a key in the ranges.

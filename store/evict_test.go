@@ -255,6 +255,23 @@ func TestEvictionStaysWithinTheWorkOfAnEntry(t *testing.T) {
 	require.InDelta(t, 900, s.state.quotas[0].UsedBytes, 100)
 }
 
+func TestOneWriteEvictsALimitedNumberOfKeys(t *testing.T) {
+	longtest.Skip(t)
+	s := storeWithQuota(t, 64<<20)
+	var marks []*trivetpb.Op
+	for i := range 15 {
+		do(t, s, sizedPut(fmt.Sprint("large/", i), 1<<20))
+		mark := marked(putOp(fmt.Sprint("large/", i), ""))
+		mark.GetPut().KeepValue, marks = true, append(marks, mark)
+	}
+	for i := 0; s.WorkStats().Evictions == 0; i++ {
+		do(t, s, marked(putOp(fmt.Sprint(i), "")))
+	}
+	require.Equal(t, trivetpb.Code_TOO_LARGE, do(t, s, txnOp(marks...)).Problem.GetCode())
+	require.EqualValues(t, 1, s.WorkStats().Evictions)
+	require.Nil(t, do(t, s, txnOp(marks[:4]...)).Problem)
+}
+
 func TestEvictableKeysGiveWayToIndexesAndPools(t *testing.T) {
 	const quota = 1 << 20
 	for name, c := range map[string]*trivetpb.Command{

@@ -87,14 +87,14 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 			if q.Indexes && a.unindexErasedUnder(q.Prefix, work) {
 				continue
 			}
-			if evicted, deferral := a.evictForPrefix(q); !evicted {
-				return cmp.Or(deferral, a.overPrefixQuota(q))
+			if evicted, refusal := a.evictForPrefix(q); !evicted {
+				return cmp.Or(refusal, a.overPrefixQuota(q))
 			}
 		} else if p := a.overQuota(op); p == nil {
 			return nil
 		} else if !a.unindexErasedUnder("", work) {
-			if evicted, deferral := a.evictForStore(); !evicted {
-				return cmp.Or(deferral, p)
+			if evicted, refusal := a.evictForStore(); !evicted {
+				return cmp.Or(refusal, p)
 			}
 		}
 	}

@@ -46,6 +46,7 @@ const (
 	fieldMaxCreateRevision
 	fieldJSON
 	fieldKeepLease
+	fieldKeepValue
 	fieldEvictable
 	fieldExpiresAt
 	fieldMin
@@ -77,7 +78,7 @@ var opFields = []string{
 	fieldAll: "all", fieldSort: "sort", fieldOrder: "order", fieldRevision: "revision",
 	fieldMinModRevision: "min_mod_revision", fieldMaxModRevision: "max_mod_revision",
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
-	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldEvictable: "evictable", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
+	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldKeepValue: "keep_value", fieldEvictable: "evictable", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
 	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund", fieldUnique: "unique",
 	fieldReplace: "replace", fieldIndex: "index", fieldQuery: "query",
@@ -97,7 +98,7 @@ var (
 
 // opForms has the fields of each kind of operation.
 var opForms = map[string]strictjson.FieldSet{
-	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldEvictable, fieldPrev) | keyFields | valueFields | batchOnly,
+	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldKeepValue, fieldEvictable, fieldPrev) | keyFields | valueFields | batchOnly,
 	"delete": strictjson.Fields(fieldOp, fieldPrev, fieldAll) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | itemOptionFields,
@@ -123,7 +124,7 @@ type opValues struct {
 	delta                        int64
 	ifMatch                      uint64
 	prev, ifNoneMatch, keepLease bool
-	evictable                    bool
+	keepValue, evictable         bool
 	json                         []byte
 	min, max                     *int64
 	increments                   []*trivetpb.Increment
@@ -204,6 +205,8 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		v.expiresAtMS, err = d.deadline()
 	case fieldKeepLease:
 		v.keepLease, err = d.Bool()
+	case fieldKeepValue:
+		v.keepValue, err = d.Bool()
 	case fieldEvictable:
 		v.evictable, err = d.Bool()
 	case fieldMin:
@@ -356,7 +359,10 @@ func (v *opValues) value(seen strictjson.FieldSet) ([]byte, string) {
 
 func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op, string) {
 	value, wrong := v.value(seen)
-	if wrong != "" {
+	switch {
+	case v.keepValue && seen&valueFields != 0:
+		return nil, "field keep_value cannot be used with a value"
+	case !v.keepValue && wrong != "":
 		return nil, wrong
 	}
 	if v.keepLease && seen&strictjson.Fields(fieldLease, fieldTTL) != 0 {
@@ -372,7 +378,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 		put   trivetpb.PutOp
 	}{}
 	m.put.Key, m.put.Value, m.put.Lease, m.put.TtlMs, m.put.Prev, m.put.Precondition = key, value, v.lease, v.ttlMS, v.prev, pre
-	m.put.KeepLease, m.put.ExpiresAtMs, m.put.Evictable = v.keepLease, v.expiresAtMS, v.evictable
+	m.put.KeepValue, m.put.KeepLease, m.put.ExpiresAtMs, m.put.Evictable = v.keepValue, v.keepLease, v.expiresAtMS, v.evictable
 	m.opPut.Put, m.op.Op = &m.put, &m.opPut
 	return &m.op, wrong
 }
