@@ -34,6 +34,12 @@ tests:
       - {series: 'trivet_prefix_quota_bytes{prefix="cache/"}', values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="shop/cache/pages/"}', values: 95x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="shop/cache/pages/"}', values: 100x20}
+      - {series: 'trivet_prefix_bytes{prefix="pages/"}', values: 95x20}
+      - {series: 'trivet_prefix_evictable_bytes{prefix="pages/"}', values: 90x20}
+      - {series: 'trivet_prefix_quota_bytes{prefix="pages/"}', values: 100x20}
+      - {series: trivet_data_bytes, values: 95x20}
+      - {series: trivet_evictable_bytes, values: 25x20}
+      - {series: trivet_quota_bytes, values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="geocache/"}', values: 95x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="geocache/"}', values: 100x20}
     promql_expr_test:

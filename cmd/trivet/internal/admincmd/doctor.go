@@ -124,8 +124,8 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	var quota, memory, disk uint64
 	for _, n := range s.Nodes {
 		if st := n.Status; st != nil {
-			if quota = sizing.Least(quota, st.QuotaBytes); st.Bytes >= held.LiveBytes {
-				held = doctor.Data{LiveBytes: st.Bytes, ReservedBytes: st.ReservedBytes}
+			if quota = sizing.Least(quota, st.QuotaBytes); st.Bytes-st.EvictableBytes >= held.LiveBytes {
+				held = doctor.Data{LiveBytes: st.Bytes - st.EvictableBytes, ReservedBytes: st.ReservedBytes}
 			}
 			versions = append(versions, st.Version)
 			if st.Leader != "" {

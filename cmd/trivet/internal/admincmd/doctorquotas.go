@@ -15,11 +15,11 @@ import (
 // quotaNoticePercent is the usage from which a prefix quota is reported.
 const quotaNoticePercent = 80
 
-// isCache reports whether a prefix is that of a cache, which normally fills its quota. The alert TrivetQuota has the
-// same rule.
+// isCache reports whether a prefix is that of a cache, which normally fills its quota even if its keys are not
+// evictable. The alert TrivetQuota has the same rule.
 func isCache(prefix string) bool { return strings.Contains("/"+prefix, "/cache/") }
 
-// examineQuotas reports the prefix quotas that are nearly full.
+// examineQuotas reports the prefix quotas that are nearly full of keys that are not evictable.
 func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -28,7 +28,7 @@ func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, t
 		return []doctor.Finding{{What: "prefix quotas", Level: doctor.Skipped, Found: "not examined: " + err.Error()}}
 	}
 	for _, q := range list.Quotas {
-		if percent := 100 * float64(q.Used) / float64(q.Limit); percent >= quotaNoticePercent && !isCache(q.Prefix) {
+		if percent := 100 * float64(q.Used-q.Evictable) / float64(q.Limit); percent >= quotaNoticePercent && !isCache(q.Prefix) {
 			findings = append(findings, doctor.Finding{
 				What: "quota of " + connect.Printable(q.Prefix), Level: doctor.Warning,
 				Found:  fmt.Sprintf("%.0f%% of %v used (should be below %d%%)", percent, units.Size(q.Limit), quotaNoticePercent),

@@ -20,11 +20,12 @@ const quotasPath = "/v1/quotas"
 
 type quotasJSON struct {
 	Quotas []struct {
-		Prefix   string `json:"prefix"`
-		Limit    uint64 `json:"limit_bytes"`
-		Used     uint64 `json:"used_bytes"`
-		Counting bool   `json:"counting"`
-		Indexes  bool   `json:"indexes,omitzero"`
+		Prefix    string `json:"prefix"`
+		Limit     uint64 `json:"limit_bytes"`
+		Used      uint64 `json:"used_bytes"`
+		Evictable uint64 `json:"evictable_bytes,omitzero"`
+		Counting  bool   `json:"counting"`
+		Indexes   bool   `json:"indexes,omitzero"`
 	}
 }
 
@@ -34,8 +35,9 @@ func NewQuota() *cobra.Command {
 		Use:   "quota COMMAND",
 		Short: "Limit the size of the keys under a prefix",
 		Long: `A prefix quota keeps one service or queue from filling the store. Writes that
-would exceed it fail with quota_exceeded. Deletes, writes that add nothing, and
-workers still succeed. These commands require admin permission.`,
+would exceed it evict the prefix's evictable keys, and otherwise fail with
+quota_exceeded. Deletes, writes that add nothing, and workers still succeed.
+These commands require admin permission.`,
 		Example: `  trivet quota set queues/mail/ 100MiB
   trivet quota list`,
 		Args: cli.Takes(0, 0),
@@ -51,7 +53,8 @@ func newQuotaSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set PREFIX SIZE",
 		Short: "Set or change the quota of a prefix",
-		Long: `Set or change the quota of a prefix. Existing keys are kept, even beyond it.
+		Long: `Set or change the quota of a prefix. Existing keys are kept, even beyond it,
+unless they are evictable.
 
 Use --indexes for a prefix with documents: index entries can be larger than the
 documents, and would otherwise fill the store for everyone.`,
@@ -82,7 +85,7 @@ func newQuotaRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove PREFIX",
 		Short:   "Remove the quota of a prefix",
-		Long:    "Remove the quota of a prefix. Its keys are not changed.",
+		Long:    "Remove the quota of a prefix. Its keys are not changed, but evictable ones then\nshare a quarter of the store's quota.",
 		Example: "  trivet quota remove queues/mail/",
 		Args:    cli.TakesNames(1, 1),
 	}
@@ -137,6 +140,9 @@ func newQuotaList() *cobra.Command {
 			used := fmt.Sprintf("%.0f%%", 100*float64(q.Used)/float64(q.Limit))
 			if q.Indexes {
 				used += " with indexes"
+			}
+			if q.Evictable > 0 {
+				used += fmt.Sprintf(", %.0f%% evictable", 100*float64(q.Evictable)/float64(q.Limit))
 			}
 			if q.Counting {
 				used += ", still counting"

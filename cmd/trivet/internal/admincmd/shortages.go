@@ -27,15 +27,15 @@ func (n nodeRow) lowDisk() string {
 }
 
 // shortages returns a line for each member whose disk has a problem (see lowDisk), and one if the store's quota
-// is nearly used up.
+// is nearly used up by keys that are not evictable.
 func (s clusterStatus) shortages() string {
 	var text strings.Builder
 	for _, n := range s.Nodes {
 		if low := n.lowDisk(); low != "" {
 			fmt.Fprintf(&text, "%s: %s\n", n.name(), low)
 		}
-		if st := n.Status; st != nil && st.Role == "leader" && st.QuotaBytes > 0 && st.Bytes > st.QuotaBytes/5*4 {
-			fmt.Fprintf(&text, "%d%% of the quota of %d bytes is used; writes that would exceed it fail\n", 100*st.Bytes/st.QuotaBytes, st.QuotaBytes)
+		if st := n.Status; st != nil && st.Role == "leader" && st.QuotaBytes > 0 && st.Bytes-st.EvictableBytes > st.QuotaBytes/5*4 {
+			fmt.Fprintf(&text, "%d%% of the quota of %d bytes is used; writes that would exceed it fail\n", 100*(st.Bytes-st.EvictableBytes)/st.QuotaBytes, st.QuotaBytes)
 		}
 	}
 	return text.String()

@@ -23,10 +23,11 @@ type ItemJSON struct {
 	ModRevision    uint64  `json:"mod_revision"`
 	Version        uint64  `json:"version"`
 	Lease          uint64  `json:"lease"`
+	Evictable      bool    `json:"evictable,omitempty"`
 }
 
 func JSONOf(it client.Item) ItemJSON {
-	j := ItemJSON{CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease}
+	j := ItemJSON{CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease, Evictable: it.Evictable}
 	j.Key, j.Key64 = TextOrBytes([]byte(it.Key))
 	if it.Value != nil {
 		j.Value, j.Value64 = TextOrBytes(it.Value)
@@ -71,6 +72,9 @@ func PrintItem(out io.Writer, it client.Item) error {
 		{"create_revision", it.CreateRevision}, {"mod_revision", it.ModRevision}, {"version", it.Version}, {"lease", it.Lease},
 	} {
 		fmt.Fprintf(table, "%s:\t%d\n", f.name, f.value)
+	}
+	if it.Evictable {
+		fmt.Fprintln(table, "evictable:\ttrue")
 	}
 	return table.Flush()
 }

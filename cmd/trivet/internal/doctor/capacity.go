@@ -7,8 +7,8 @@ import (
 	"trivet/internal/sizing"
 )
 
-// Data is the size of a cluster's live data and of its reserve (store.Stats.ReservedBytes), which may be
-// sizing.UnknownReserve. The zero value stands for an unknown size.
+// Data is the size of a cluster's live data, without evictable keys, and of its reserve (store.Stats.ReservedBytes),
+// which may be sizing.UnknownReserve. The zero value stands for an unknown size.
 type Data struct{ LiveBytes, ReservedBytes uint64 }
 
 // Capacity compares the live data with the quota (0 for none), and with what the smallest memory

@@ -14,7 +14,7 @@ import (
 
 // NewPut returns the put command.
 func NewPut() *cobra.Command {
-	var ifAbsent, keepLease bool
+	var ifAbsent, keepLease, evictable bool
 	var ifRevision, lease uint64
 	var ttl time.Duration
 	var expiresAt string
@@ -31,6 +31,7 @@ lock is held (see trivet lock).
 A TTL pauses during an outage; --expires-at names a time that holds regardless.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
+--evictable marks a cache entry, which the cluster deletes when it needs room.
 
 The exit status is 1 if a condition fails, an index rejects the value, or
 the lease does not exist; 3 if the write was not applied for another reason; and
@@ -54,6 +55,7 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 	for _, other := range []string{"ttl", "lease", "expires-at", "if-absent"} {
 		cmd.MarkFlagsMutuallyExclusive("keep-lease", other)
 	}
+	cmd.Flags().BoolVar(&evictable, "evictable", false, "let the cluster delete the key to make room")
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -83,6 +85,9 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 		}
 		if keepLease {
 			options = append(options, client.KeepLease())
+		}
+		if evictable {
+			options = append(options, client.Evictable())
 		}
 		guards, err := guard.Options()
 		if err != nil {

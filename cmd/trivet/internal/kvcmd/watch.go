@@ -25,9 +25,9 @@ func NewWatch() *cobra.Command {
 		Use:   "watch (KEY | --prefix P)",
 		Short: "Print changes as they happen, or run a command for each",
 		Long: `Print changes to a key or prefix until interrupted. Each line has the revision,
-event type (put, delete or expired), key and, for a put, value, separated by
-tabs. Unprintable text is quoted as a Go string. An empty prefix matches all
-keys.
+event type (put, delete, expired or evicted), key and, for a put, value,
+separated by tabs. Unprintable text is quoted as a Go string. An empty prefix
+matches all keys.
 
 If a member fails, the watch resumes on another without gaps or duplicates.
 --from starts at a revision that has not been compacted. --initial first prints
@@ -40,7 +40,7 @@ last revision to --from and expect that revision's events again.
 --json prints one HTTP API frame per line: change, items, synced or reset.
 
 --exec runs a shell command for each event, sequentially, with the value on
-standard input. It sets TRIVET_EVENT (put, delete, expired, item or reset),
+standard input. It sets TRIVET_EVENT (the event type, item or reset),
 TRIVET_KEY, TRIVET_KEY64 (base64), TRIVET_MOD_REVISION and TRIVET_VALUE.
 TRIVET_KEY and TRIVET_VALUE are omitted if they contain a NUL byte or exceed 64
 KiB. On Linux, leftover child processes receive SIGTERM when the watch exits and
@@ -127,7 +127,7 @@ func watch(ctx context.Context, c *client.Client, f *connect.Flags, keys client.
 
 // eventLine is one line of output: a change, an initial item or a reset.
 type eventLine struct {
-	name string // put, delete, expired, item or reset
+	name string // put, delete, expired, evicted, item or reset
 	item client.Item
 }
 
@@ -140,13 +140,20 @@ func linesOf(f client.WatchFrame) (lines []eventLine) {
 		lines = append(lines, eventLine{"item", item})
 	}
 	for _, e := range f.Events {
-		name := e.Type.String()
-		if e.Expired {
-			name = "expired"
-		}
-		lines = append(lines, eventLine{name, e.Item})
+		lines = append(lines, eventLine{nameOf(e), e.Item})
 	}
 	return lines
+}
+
+// nameOf returns "put", or the reason for a deletion.
+func nameOf(e client.Event) string {
+	switch {
+	case e.Expired:
+		return "expired"
+	case e.Evicted:
+		return "evicted"
+	}
+	return e.Type.String()
 }
 
 // printFrame prints one line for each event.
@@ -157,7 +164,7 @@ func printFrame(out io.Writer) func(context.Context, client.WatchFrame) error {
 			switch l.name {
 			case "reset":
 				b = append(b, "0\treset\n"...)
-			case "delete", "expired":
+			case "delete", "expired", "evicted":
 				b = fmt.Appendf(b, "%d\t%s\t%s\n", l.item.ModRevision, l.name, connect.Printable(l.item.Key))
 			default:
 				b = fmt.Appendf(b, "%d\t%s\t%s\t%s\n", l.item.ModRevision, l.name, connect.Printable(l.item.Key), connect.Printable(l.item.Value))
@@ -208,15 +215,11 @@ func eventOf(e client.Event) any {
 			connect.ItemJSON
 		}{"put", item}
 	}
-	reason := "delete"
-	if e.Expired {
-		reason = "expired"
-	}
 	return struct {
 		Type        string  `json:"type"`
 		Key         *string `json:"key,omitempty"`
 		Key64       []byte  `json:"key64,omitempty"`
 		ModRevision uint64  `json:"mod_revision"`
 		Reason      string  `json:"reason"`
-	}{"delete", item.Key, item.Key64, item.ModRevision, reason}
+	}{"delete", item.Key, item.Key64, item.ModRevision, nameOf(e)}
 }

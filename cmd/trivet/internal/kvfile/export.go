@@ -20,6 +20,7 @@ type exportedKey struct {
 	TTL     string  `json:"ttl,omitempty"`
 
 	ExpiresAt time.Time `json:"trivet_expires_at,omitzero"`
+	Evictable bool      `json:"evictable,omitempty"`
 }
 
 // ExportStart is the prefix of every non-empty output of Export.
@@ -44,7 +45,7 @@ func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error
 			n.LeftOut++
 			continue
 		}
-		var line exportedKey
+		line := exportedKey{Evictable: item.Evictable}
 		line.Key, line.Key64 = textOrBinary(item.Key)
 		line.Value, line.Value64 = textOrBinary(string(item.Value))
 		if ms := view.FixedExpiryMS(item.Lease); ms != 0 {

@@ -151,6 +151,8 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		err = decode(&it.value64, "base64")
 	case name == "lease":
 		err = decode(&it.Lease, "a lease ID")
+	case name == "evictable":
+		err = decode(&it.Evictable, "true or false")
 	case name == "ttl":
 		text := jsonobj.Unquote(value)
 		if it.ZeroTTL = text == "0"; text != "" && text != "0s" && !it.ZeroTTL {

@@ -11,6 +11,8 @@ type Pair struct {
 	TTL time.Duration
 	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set.
 	ExpiresAt time.Time
+	// Evictable is set if the cluster may delete the key to make room.
+	Evictable bool
 	// Line is the 1-based line number.
 	Line int
 	// ZeroTTL is set if the line has a ttl of 0, which some programs write for no TTL, and Redis for a key that is

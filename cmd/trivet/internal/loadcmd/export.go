@@ -28,7 +28,8 @@ revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
 if the key expires, trivet_ttl if touch can renew it, and trivet_value if its
 value is not a JSON object. A binary key or value is in trivet_key64 or
 trivet_value64, as base64. trivet load --key '{trivet_key}' restores them.
---columns can name nested fields, such as /address/city.
+--columns can name nested fields, such as /address/city. A table is for data
+that is kept, so it does not record whether a key is evictable.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
 into a formula, number or date, and integers of more than 15 digits. Without

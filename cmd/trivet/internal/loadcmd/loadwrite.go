@@ -251,10 +251,14 @@ func expiryOf(p kvfile.Pair) expiryOption {
 }
 
 func opPut(p kvfile.Pair) client.Op {
+	var opts []client.OpPutOption
 	if expiry := expiryOf(p); expiry != nil {
-		return client.OpPut(string(p.Key), p.Value, expiry)
+		opts = append(opts, expiry)
 	}
-	return client.OpPut(string(p.Key), p.Value)
+	if p.Evictable {
+		opts = append(opts, client.Evictable())
+	}
+	return client.OpPut(string(p.Key), p.Value, opts...)
 }
 
 func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
@@ -289,6 +293,9 @@ func (l *fileLoad) putAt(ctx context.Context, p kvfile.Pair, revision uint64) er
 func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair, opts ...client.PutOption) error {
 	if expiry := expiryOf(p); expiry != nil {
 		opts = append(opts, expiry)
+	}
+	if p.Evictable {
+		opts = append(opts, client.Evictable())
 	}
 	_, err := l.c.Put(ctx, string(p.Key), p.Value, opts...)
 	return err

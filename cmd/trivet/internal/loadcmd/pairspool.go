@@ -22,7 +22,7 @@ type pairSpool struct {
 }
 
 // spooledNumbers is the number of varints that precede the key and value of a pair.
-const spooledNumbers = 7
+const spooledNumbers = 8
 
 func newPairSpool() (*pairSpool, error) {
 	file, err := duplicates.TempFile()
@@ -34,9 +34,12 @@ func newPairSpool() (*pairSpool, error) {
 
 // add appends a pair and returns its offset. The pair can be read after the next flush.
 func (s *pairSpool) add(p kvfile.Pair) (offset int64, _ error) {
-	b := s.out.AvailableBuffer()
+	b, evictable := s.out.AvailableBuffer(), int64(0)
+	if p.Evictable {
+		evictable = 1
+	}
 	for _, n := range [spooledNumbers]int64{
-		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()),
+		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()), evictable,
 	} {
 		b = binary.AppendVarint(b, n)
 	}
@@ -68,7 +71,7 @@ func (s *pairSpool) read(offset int64) (kvfile.Pair, error) {
 		}
 	}
 	return kvfile.Pair{
-		Key: b[:keyEnd], Value: b[keyEnd:end], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]),
+		Key: b[:keyEnd], Value: b[keyEnd:end], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]), Evictable: n[7] != 0,
 	}, nil
 }
 
