@@ -126,11 +126,15 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 	ttl, hash := uint64(1000+g.rnd.Intn(8000)), sha256.Sum256([]byte(g.rnd.noise(8)))
 	lease, lock, session, member, token := cmp.Or(g.lease, noLease), max(g.lock, 1), max(g.session, 1), max(g.member, 1), max(g.token, 1)
 	put := wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, Value: document})
+	cached := fmt.Appendf(nil, `{"pad":"%*s"}`, 300+g.rnd.Intn(500), "") // a few of these exceed the quota of doc/
 	ops := []proto.Message{
 		put.GetPut(),
 		&trivetpb.PutOp{Key: key, Value: document, TtlMs: ttl},
 		&trivetpb.PutOp{Key: key, Value: document, Lease: lease},
 		&trivetpb.PutOp{Key: key, Value: document, ExpiresAtMs: uint64(time.Now().UnixMilli()) + ttl},
+		&trivetpb.PutOp{Key: key, Value: document, Evictable: true},
+		&trivetpb.PutOp{Key: key, Value: cached, TtlMs: ttl, Evictable: true},
+		&trivetpb.PutOp{Key: key, Value: cached, Evictable: true},
 		&trivetpb.DeleteOp{Key: key},
 		&trivetpb.DeleteOp{Range: docs},
 		&trivetpb.AddOp{Key: name, Delta: 1},
