@@ -38,7 +38,7 @@ def work(load: str) -> tuple[list[float], int]:
     """Returns the seconds that each write took, and how many writes raised an error."""
     name, size = LOADS[load]
     value, seconds, errors = os.urandom(size), [], 0
-    cache.delete("connect")
+    cache.set("warm-up", 1, 1)
     BARRIER.wait(120)
     for _ in range(WRITES):
         began = time.perf_counter()

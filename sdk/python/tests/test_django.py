@@ -7,6 +7,7 @@ import tempfile
 import traceback
 import unittest
 import uuid
+from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -24,7 +25,7 @@ from django.test import override_settings
 
 from tests.test_recovery import until
 from trivet import CallInfo, Client, TrivetError
-from trivet.django import _clients, _cull, _entries, _session_keys
+from trivet.django import _clients, _entries, _session_keys
 from trivet.django._pattern import Pattern
 from trivet.django.cache import LockError, LockNotOwnedError, TrivetCache
 from trivet.django.sessions import SessionStore
@@ -94,6 +95,7 @@ class CacheTest(BackendTest):
         self.assertTrue(
             [(type(value), value) for value in found.values()] == [(type(value), value) for value in values]
         )
+        self.assertTrue([(type(v), v) for v in map(self.cache.get, found)] == [(type(v), v) for v in values])
         keys = ["a" * 5000, "a" * 5001, "\ud800", "\udcff", "é/../\0"]
         with self.assertWarns(CacheKeyWarning):
             self.assertTrue(all(self.cache.add(key, n) for n, key in enumerate(keys)))
@@ -141,18 +143,22 @@ class CacheTest(BackendTest):
         self.cache.set("n", "text")
         self.assertRaises(TypeError, self.cache.incr, "n")
 
-    def test_a_value_that_does_not_fit_removes_the_one_before_it(self) -> None:
+    def test_a_value_that_is_too_large_removes_the_one_before_it(self) -> None:
         self.cache.set_many(dict.fromkeys("abcd", "old"))
         with self.assertLogs("trivet", "WARNING"), mock.patch.object(TrivetCache, "_warned", -1e9):
             self.assertEqual(self.cache.set_many({"a": bytes(2**21), "b": "new", "c": bytes(2**25)}), ["a", "c"])
         self.assertEqual(self.cache.get_many("abcd"), {"b": "new", "d": "old"})
 
-        self.client.request("PUT", "/v1/quotas", query={"prefix": self.prefix}, body={"limit_bytes": 1})
-        self.addCleanup(self.client.request, "DELETE", "/v1/quotas", query={"prefix": self.prefix})
-        until(lambda: not self.cache.add(str(uuid.uuid4()), 1))
-        self.cache.set("b", "a longer value")
-        self.assertEqual(self.cache.set_many({"d": "a longer value"}), ["d"])
-        self.assertEqual((self.cache.get_many("abcd"), self.cache.get_or_set("a", 5)), ({}, 5))
+    def test_a_large_value_travels_as_it_is_and_keeps_its_conditions(self) -> None:
+        large = random.randbytes(100_000)
+        self.cache.set("first", 1)
+        self.calls.clear()
+        self.assertEqual([self.cache.add("k", large), self.cache.add("k", large + b"2")], [True, False])
+        self.assertEqual((self.cache.touch("k", 7200), self.cache.get("k"), self.remaining()), (True, large, [1, 2]))
+        self.assertEqual({call.op for call in self.calls}, {"put", "get"})
+        self.assertEqual(self.have_fixed_ends(), [True, True])
+        self.cache.set("k", large, 0)
+        self.assertIsNone(self.cache.get("k"))
 
     def test_handles_more_keys_than_a_request_and_clears_only_its_prefix(self) -> None:
         neighbors = [self.prefix[:-1] + end for end in ("", ".", "0")]
@@ -176,195 +182,112 @@ class FullCacheTest(BackendTest):
         super().setUp()
         self.cache = self.wrap(TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "TIMEOUT": 3600}))
 
-    def test_culls_only_when_it_is_full_and_only_large_old_entries_of_its_own(self) -> None:
+    def marks(self) -> dict[str, bool]:
+        return {item.key.removeprefix(self.prefix + ":1:"): item.evictable for item in self.client.list(self.prefix)}
+
+    def test_marks_every_entry_but_no_lock(self) -> None:
+        self.cache.set_many({"counter": 1, "float": 1.5, "touched": "a"})
+        self.cache.add("large", bytes(10_000))
+        self.cache.lock("lock", timeout=60).acquire()
+        for key in ("counter", "float"):
+            self.cache.incr(key)
+        for key in ("touched", "lock"):
+            self.cache.touch(key)
+        self.assertEqual([key for key, marked in self.marks().items() if not marked], ["lock"])
+
+    def test_a_write_to_a_full_cache_is_one_request_and_evicts_large_old_entries(self) -> None:
         self.set_quota(100_000)
-        foreign = {self.prefix + "document": ["x" * 20_000], self.prefix[:-1] + "0": b"\x80" * 20_000}
-        for key, value in foreign.items():
-            self.client.put(key, value)
         self.cache.set("small", [1])
-        self.assertEqual(len(self.calls), 1)
-        self.assertTrue(all(self.cache.add(n, bytes(5000)) for n in range(40)))
-        kept = list(self.cache.get_many(range(40)))
-        self.assertEqual(kept, list(range(kept[0], 40)))
-        self.assertGreater(len(kept), 8)
-        self.assertEqual(self.cache.get("small"), [1])
-        self.assertTrue(all(self.client.get_many(foreign)))
-        self.assertFalse(stores(self.cache, "huge", bytes(90_000)))
-        self.assertEqual(list(self.cache.get_many(range(40))), kept)
+        with self.cache.lock("report"):
+            self.calls.clear()
+            self.assertTrue(all(self.cache.add(n, bytes(5000)) for n in range(40)))
+            self.assertEqual(len(self.calls), 40)
+        self.assertEqual(list(self.cache.get_many(["small", *range(40)])), ["small", *range(21, 40)])
+        self.assertEqual(self.cache.set_many({f"many{n}": bytes(5000) for n in range(40)}), [])
 
-    def test_spares_an_application_with_a_longer_prefix(self) -> None:
-        inner = TrivetCache("", {"OPTIONS": {"prefix": self.prefix + "staff/"}})
-        inner.set("report", bytes(20_000))
-        self.set_quota(60_000)
-        self.assertTrue(all(stores(self.cache, f"reports/{n}", bytes(5000)) for n in range(12)))
-        self.assertIsNotNone(inner.get("report"))
-
-    def test_culls_whatever_form_its_keys_have(self) -> None:
-        forms: list[dict[str, Any]] = [
-            {"KEY_PREFIX": "shop"},
-            {"KEY_PREFIX": "shop/v2"},
-            {"KEY_FUNCTION": lambda key, prefix, version: key},
-            {"KEY_FUNCTION": lambda key, prefix, version: f"{key}:{version}"},
-            {"KEY_FUNCTION": lambda key, prefix, version: key if "/" in key else f"{prefix}:{version}:{key}"},
-        ]
-        self.set_quota(30_000)
-        for form in forms:
-            cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, **form})
-            cache.clear()
-            with self.subTest(keys=[cache.make_key("a"), cache.make_key("a/b")]):
-                self.assertTrue(all(stores(cache, f"reports/{n}", bytes(5000)) for n in range(8)))
-
-    def test_drops_a_value_if_its_token_may_not_cull(self) -> None:
+    def test_evicts_although_its_token_covers_only_a_part_of_the_prefix(self) -> None:
         grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}
         token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
         self.set_quota(30_000)
         with override_settings(TRIVET={**settings.TRIVET, "token": token}):
             cache = self.wrap(TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "shop"}))
-            self.assertEqual([stores(cache, n, bytes(12_000)) for n in range(3)], [True, True, False])
+            self.assertTrue(all(stores(cache, n, bytes(12_000)) for n in range(3)))
+            with self.assertRaisesRegex(TrivetError, "quota"):
+                cache.set("huge", bytes(40_000))
             self.close_clients()
 
-    def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
-        self.set_quota(1_500_000)
-        small = {f"{name}{n}": n for name in "az" for n in range(600)}
-        self.cache.set_many(small)
-        self.assertTrue(all(stores(self.cache, f"m{n}", bytes(20_000)) for n in range(100)))
-        self.assertEqual(self.cache.get_many(small), small)
+    def test_a_write_that_finds_no_room_raises_and_changes_nothing(self) -> None:
+        self.client.put(self.prefix + "document", ["x" * 20_000])
+        self.cache.set("throttle", [1])
+        self.set_quota(21_000)
+        for write in (self.cache.set, self.cache.add, self.cache.get_or_set):
+            self.assertRaisesRegex(TrivetError, "quota", write, "new", bytes(2000))
+        self.assertRaisesRegex(TrivetError, "quota", self.cache.set, "throttle", bytes(2000))
+        self.assertEqual((self.cache.get("throttle"), self.marks()[self.prefix + "document"]), ([1], False))
 
-    def test_culls_large_entries_of_another_kind_although_only_throttles_are_written(self) -> None:
-        self.check_throttles_outlast("allauth:", "report:", "throttle_")
-
-    def test_culls_large_entries_whose_names_begin_with_a_capital(self) -> None:
-        self.check_throttles_outlast("Allauth:", "Report:", "Throttle_")
-
-    def check_throttles_outlast(self, idle: str, large: str, written: str) -> None:
-        throttles = {f"{name}{n}": n for name in (idle, written) for n in range(1000)}
-        self.set_quota(600_000)
-        self.cache.set_many({f"{large}{n}": bytes(20_000) for n in range(10)})
-        self.cache.set_many(throttles)
-        for batch in range(8):
-            added = {f"{written}{batch}-{n}": n for n in range(50)}
-            self.cache.set_many(added)
-            throttles |= added
-        self.assertLess(len(self.cache.keys(f"{large}*")), 10)
-        self.assertEqual(self.cache.get_many(throttles), throttles)
-
-    def test_culls_the_pages_of_a_previous_key_prefix_before_throttles(self) -> None:
-        previous = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "previous"})
-        previous.set_many({f"views.decorators.cache.cache_page.{n}": bytes(100_000) for n in range(20)})
-        self.check_first_cull_spares_throttles(previous)
-
-    def test_culls_the_large_entries_of_a_previous_version_before_throttles(self) -> None:
-        previous = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "VERSION": 0})
-        previous.set_many({f"report:{n}": bytes(100_000) for n in range(20)})
-        self.check_first_cull_spares_throttles(previous)
-
-    def test_does_not_sort_a_cache_of_many_keys(self) -> None:
-        self.client.put(self.prefix + "zz/document", "x" * 900_000)
-        self.cache.set_many(dict.fromkeys(range(1000), 1))
-        self.set_quota(1_000_000)
-        with (
-            mock.patch.object(_cull, "_MAX_SORTED_KEYS", 513),
-            mock.patch.object(_cull, "read", wraps=_cull.read) as read,
-        ):
-            self.cache.set("new", 1)
-        self.assertTrue(read.called)
-        self.assertEqual([op for call in read.call_args_list for op in call.args[1] if "sort" in op], [])
-
-    def check_first_cull_spares_throttles(self, previous: TrivetCache) -> None:
-        throttles = {f"throttle_{n}": n for n in range(1000, 2000)}
-        self.cache.set_many(throttles)
-        previous.set_many({f"throttle_{n}": n for n in range(100)})
-        self.set_quota(2**30)
-        quotas = self.client.request("GET", "/v1/quotas")["quotas"]
-        self.set_quota(next(quota["used_bytes"] for quota in quotas if quota["prefix"] == self.prefix))
-        self.assertTrue(stores(self.cache, "throttle_1500-new", 1))
-        self.assertEqual(len(self.cache.get_many(throttles)), len(throttles))
-
-    def test_lists_its_candidates_once_if_one_cull_makes_room(self) -> None:
-        self.cache.set_many(dict.fromkeys(range(1000, 3000), 1))
-        self.set_quota(2000 * _cull.charged_bytes(self.prefix + ":1:1000", _entries.dumps(1)))
-        with mock.patch.object(_cull, "read", wraps=_cull.read) as read:
-            self.assertTrue(stores(self.cache, "new", bytes(3000)))
-        listed = sum(op.get("limit", 0) for call in read.call_args_list for op in call.args[1])
-        self.assertAlmostEqual(listed, 512, delta=1)
-
-    def test_its_sweep_reaches_old_entries_in_the_middle_of_the_keys(self) -> None:
-        self.set_quota(500_000)
-        self.cache.set_many({f"k5{n}": bytes(20_000) for n in range(5)})
-        self.cache.set_many({f"k{digit}{n}": n for digit in "19" for n in range(1000)})
-        for batch in range(30):
-            self.assertEqual(self.cache.set_many({f"kz{batch}-{n}": n for n in range(50)}), [])
-        self.assertLess(len(self.cache.keys("k5*")), 5)
-
-    def test_culls_pages_although_throttles_take_most_of_the_cache(self) -> None:
-        throttles = {f"throttle{n}": n for n in range(300)}
-        self.set_quota(65_000)
-        self.cache.set_many(throttles)
-        self.assertTrue(
-            all(stores(self.cache, f"views.decorators.cache.cache_page.{n}", bytes(300)) for n in range(40))
-        )
-        self.assertLess(len(self.cache.keys("views.*")), 40)
-        self.assertEqual(self.cache.get_many(throttles), throttles)
-
-    def test_a_large_page_replaces_small_pages_although_throttles_are_the_oldest_and_newest_keys(self) -> None:
-        page = "views.decorators.cache.cache_page."
-        idle, active = ({f"throttle-{n}-{name}": n for n in range(520)} for name in ("idle", "active"))
-        for entries in (idle, {f"{page}{n}": bytes(1000) for n in range(1000)}, active):
-            self.cache.set_many(entries)
-        self.set_quota(1_450_000)
-        self.assertTrue(stores(self.cache, page + "large", bytes(120_000)))
-        self.assertEqual(len(self.cache.keys("throttle*")), len(idle | active))
-
-    def test_makes_room_for_a_counter_and_keeps_locks(self) -> None:
-        with self.cache.lock("report"):
-            self.cache.set("n", 9)
-            self.cache.set_many(dict.fromkeys(range(30), 1))
-            self.set_quota(3000)
-            self.assertEqual(self.cache.incr("n"), 10)
-
-    def test_a_session_that_does_not_fit_is_an_error(self) -> None:
-        key = "django.contrib.sessions.cache" + "a" * 32
-        self.cache.set(key, {})
-        self.set_quota(1)
-        self.assertRaises(TrivetError, self.cache.set, key, {"cart": "mug"})
-        self.assertRaises(TrivetError, self.cache.add, key + "b", {})
-        self.assertEqual(self.cache.get(key), {})
+    def test_a_cache_that_an_earlier_release_left_full_becomes_evictable(self) -> None:
+        for room_bytes in (0, 1000):
+            with self.subTest(room_bytes=room_bytes):
+                self.cache.clear()
+                self.set_quota(2**30)
+                self.cache.lock("lock").acquire()
+                store_unmarked(self.client, self.prefix)
+                quotas = self.client.request("GET", "/v1/quotas")["quotas"]
+                self.set_quota(room_bytes + next(q["used_bytes"] for q in quotas if q["prefix"] == self.prefix))
+                throttles = {f"throttle{n}": [n] for n in range(30)}
+                with mock.patch("trivet.django._unmarked._cursors", {}):
+                    for key, value in throttles.items():
+                        self.cache.set(key, value)
+                self.assertEqual(self.cache.get_many(throttles), throttles)
+                self.assertEqual((self.cache.get("count7"), round(self.cache.ttl("count7") / 3600)), (7, 1))
+                self.assertEqual([key for key, marked in self.marks().items() if not marked], ["lock"])
 
 
-class FullStoreTest(BackendTest):
-    def test_does_not_cull_for_other_data(self) -> None:
+def store_unmarked(client: Client, prefix: str) -> None:
+    """Stores entries as release 0.9 does."""
+    values = {f"count{n}": n for n in range(200)} | {f"report{n}": bytes(3000) for n in range(200)}
+    client.txn(
+        then=[
+            {"op": "put", "key": f"{prefix}:1:{key}", "value64": b64encode(_entries.dumps(value)).decode(), "ttl": "1h"}
+            for key, value in values.items()
+        ]
+    )
+
+
+class WholeStoreTest(BackendTest):
+    def start(self, flags: str) -> tuple[Client, TrivetCache]:
         with tempfile.TemporaryDirectory() as directory:
-            binary = Path(directory, "small-trivet")
-            binary.write_text('#!/bin/sh\nexec trivet "$@" --quota 1MiB\n')
+            binary = Path(directory, "trivet")
+            binary.write_text(f'#!/bin/sh\nexec trivet "$@" {flags}\n')
             binary.chmod(0o700)
             with mock.patch("shutil.which", return_value=str(binary)):
                 server = start_server()
-            with server, mock.patch.dict("os.environ", clear=True):
-                cache = TrivetCache(server.endpoint, {})
-                entries = dict.fromkeys(range(20), 1)
-                cache.set_many(entries)
-                server.client.put("other", bytes(900_000))
-                self.assertFalse(stores(cache, "new", bytes(200_000)))
-                self.assertEqual(cache.get_many(entries), entries)
-                self.close_clients()
+        self.addCleanup(server.stop)
+        environment = mock.patch.dict("os.environ", clear=True)
+        environment.start()
+        self.addCleanup(environment.stop)
+        self.addCleanup(self.close_clients)
+        return server.client, TrivetCache(server.endpoint, {})
 
+    def test_a_cache_without_a_quota_gives_way_to_other_data(self) -> None:
+        client, cache = self.start("--quota 1MiB")
+        cache.set("throttle", [1])
+        self.assertTrue(all(stores(cache, n, bytes(50_000)) for n in range(40)))
+        client.put("order", bytes(900_000))
+        self.assertEqual(list(cache.get_many(["throttle", *range(40)])), ["throttle", 38, 39])
 
-class ConcurrentCullTest(BackendTest):
-    def test_fifty_workers_neither_empty_the_cache_nor_lose_a_throttle(self) -> None:
-        def work(worker: int) -> None:
-            for n in range(4):
-                cache.set(f"large{worker}-{n}", bytes(4000))
-                cache.set(f"throttle{worker}", [*cache.get(f"throttle{worker}", []), n])
+    def test_works_through_an_upgrade_of_the_cluster(self) -> None:
+        client, cache = self.start("--quota 1MiB --hold-level 11")
+        store_unmarked(client, "cache/")
+        with cache.lock("report"):
+            cache.set("throttle", [1])
+            self.assertTrue(all(stores(cache, f"views.{n}", bytes(50_000)) for n in range(40)))
+        self.assertEqual(cache.get_many(["throttle", "count7"]), {"throttle": [1], "count7": 7})
+        self.assertFalse(any(item.evictable for item in client.list("cache/")))
 
-        cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "TIMEOUT": 3600})
-        self.set_quota(850_000)
-        cache.set("idle-throttle", [0])
-        cache.set_many({f"large{n}": bytes(4000) for n in range(200)})
-        with ThreadPoolExecutor(50) as threads:
-            list(threads.map(work, range(50)))
-        self.assertEqual(cache.get("idle-throttle"), [0])
-        self.assertEqual([cache.get(f"throttle{worker}") for worker in range(50)], [[0, 1, 2, 3]] * 50)
-        self.assertGreater(len(cache.keys("large*")), 80)
+        client.request("POST", "/v1/cluster/finalize", repeatable=True)
+        until(lambda: cache.set("new", 1) or all(item.evictable for item in client.list("cache/")))
+        self.assertEqual(cache.get("throttle"), [1])
 
 
 class RedisMethodsTest(BackendTest):

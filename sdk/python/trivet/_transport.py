@@ -135,7 +135,7 @@ class Transport:
         code = problem["code"]
         if code == "unauthenticated":
             return self._config.token(reload=True) != attempt.token
-        return code in ("internal", "upgrading") or (bool(problem.get("retryable")) and code not in ("locked", "https_required"))
+        return code == "internal" or (bool(problem.get("retryable")) and code not in ("locked", "https_required", "upgrading"))
 
     def _abandon(self, attempt: Attempt) -> None:
         attempt.wanted = False

@@ -1,5 +1,6 @@
 """The result of `cache.lock`, which has the methods of django-redis's locks."""
 
+import functools
 import json
 import math
 import secrets
@@ -54,8 +55,9 @@ class CacheLock:
         blocking_timeout = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         deadline = math.inf if blocking_timeout is None else time.monotonic() + blocking_timeout
         token = json.dumps(secrets.token_hex(16))
-        values = {self._key: token.encode()}
-        while not run(self._entries.put(values, self.timeout, only_if=[missing(self._key)], timed=with_ttl)):
+        put = with_ttl({"op": "put", "key": self._key, "value": token}, self.timeout)  # a lock is never evictable
+        take = functools.partial(self._entries.trivet.txn, if_=[missing(self._key)], then=[put])
+        while not run(self._entries.with_room(take)).succeeded:
             if not blocking or time.monotonic() + sleep > deadline:
                 return False
             time.sleep(sleep)

@@ -97,13 +97,16 @@ def unchanged(key: str, mod_revision: int) -> Operation:
     return {"key": key, "target": "mod_revision", "op": "==", "number": mod_revision}
 
 
+def end_after(seconds: float) -> datetime:
+    return datetime.now(timezone.utc) + timedelta(seconds=min(seconds, LONGEST_TTL))
+
+
 def expiring(put: Operation, seconds: float | None) -> Operation:
     """Gives a put a fixed expiry time, which no outage or restore postpones. What expires at once is deleted instead."""
     if seconds is None:
         return put
     if seconds > 0:
-        end = datetime.now(timezone.utc) + timedelta(seconds=min(seconds, LONGEST_TTL))
-        return {**put, "expires_at": end.isoformat(timespec="milliseconds")}
+        return {**put, "expires_at": end_after(seconds).isoformat(timespec="milliseconds")}
     return {"op": "delete", "key": put["key"]}
 
 

@@ -14,11 +14,15 @@ from .._errors import TrivetError
 from .._json import encode
 from .._runtime import TICK, T
 from .._values import key_of
-from ._clients import Operation, exists, expiring, missing, read, unchanged
-from ._cull import SESSION_NAME, Cull, charged_bytes, is_prefix_full
+from ._clients import Operation, end_after, exists, expiring, read, unchanged
+from ._unmarked import Unmarked, may_lack_eviction
 
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
 _LISTED_AT_ONCE = 5000
+_RAW_BYTES = 4096  # from this size, a single value travels as it is, rather than as Base64 in JSON
+_PAGE_NAME = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
+_PAGE_BYTES = 1024
+_SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's engines cache and cached_db
 
 
 def dumps(value: object) -> bytes:
@@ -30,9 +34,17 @@ def _loads(stored: object) -> Any:
     return pickle.loads(stored) if isinstance(stored, bytes) else stored
 
 
+def _padded(key: str, value: bytes) -> bytes:
+    """Keeps pages and their small entries for headers, which any visitor can add, out of the size classes of throttles.
+
+    Unpickling ignores trailing bytes.
+    """
+    return value.ljust(_PAGE_BYTES, b"\0") if _PAGE_NAME in key and value.startswith(pickle.PROTO) else value
+
+
 def _is_only_copy(key: str) -> bool:
     """Reports whether the key holds a session of Django's engine `cache`, as opposed to `cached_db`."""
-    return SESSION_NAME in key and f"{SESSION_NAME}d_db" not in key
+    return _SESSION_NAME in key and f"{_SESSION_NAME}d_db" not in key
 
 
 @dataclass(frozen=True)
@@ -41,37 +53,57 @@ class Entries:
 
     trivet: Calls
     prefix: str
-    key_for: Callable[[str], str]
-    """Returns the cluster's key for the name of an entry."""
-    has_standard_keys: bool
-    """Is true if no key of this cache can have a slash before its first colon."""
     on_drop: Callable[[TrivetError], None]
     """Is told why a value was not stored."""
 
     async def get(self, key: str, default: object) -> Any:
-        item = await self.trivet.get(key)
-        return _loads(item.value) if item else default
+        data = await self.trivet.get_bytes(key)
+        if data is None:
+            return default
+        return pickle.loads(data) if data.startswith(pickle.PROTO) else self.trivet._api.decode(data)
 
     async def get_many(self, keys: Mapping[T, str]) -> dict[T, Any]:
         items = await self.trivet.get_many(keys.values())
         return {name: _loads(item.value) for name, item in zip(keys, items, strict=True) if item}
 
-    async def put(
-        self,
-        values: Mapping[str, bytes],
-        timeout: float | None,
-        only_if: Sequence[Operation] = (),
-        timed: Callable[[Operation, float | None], Operation] = expiring,
-    ) -> bool:
-        """Reports whether the comparisons held. It raises if the values do not fit, even after a cull."""
+    async def put(self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None = None) -> bool:
+        """Reports whether the values were stored. A condition applies to a single value. It raises if they do not fit."""
         if sum(map(len, values.values())) > _MAX_REQUEST_BYTES:  # the refusal of a huge request could be lost
             raise TrivetError({"code": "too_large", "detail": "the value exceeds the cluster's limit"})
-        puts = [
-            timed({"op": "put", "key": key, "value64": b64encode(value).decode()}, timeout)
-            for key, value in values.items()
-        ]
-        result = await self._with_room(values, lambda: self.trivet.txn(if_=only_if, then=puts))
-        return result.succeeded
+        padded = {key: _padded(key, value) for key, value in values.items()}
+        return await self.with_room(lambda: self._put_marked(padded, timeout, if_revision))
+
+    async def _put_marked(self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None) -> bool:
+        unmarked = Unmarked(self.trivet, self.prefix)
+        is_lock = next(iter(values.values())).startswith(b'"')  # a touch can rewrite one
+        try:
+            stored = await self._put(values, timeout, if_revision, evictable=not is_lock)
+        except TrivetError as error:
+            if not may_lack_eviction(error):
+                raise
+            unmarked.forget()
+            return await self._put(values, timeout, if_revision, evictable=False)
+        await unmarked.mark_if_needed()
+        return stored
+
+    async def _put(
+        self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None, evictable: bool
+    ) -> bool:
+        key, value = next(iter(values.items()))
+        if len(values) > 1 or len(value) < _RAW_BYTES or (timeout is not None and timeout <= 0):
+            put: Operation = {"op": "put", "evictable": True} if evictable else {"op": "put"}
+            puts = [expiring({**put, "key": k, "value64": b64encode(v).decode()}, timeout) for k, v in values.items()]
+            only_if = [] if if_revision is None else [unchanged(key, if_revision)]
+            return (await self.trivet.txn(if_=only_if, then=puts)).succeeded
+        condition: dict[str, Any] = {} if if_revision is None else {"if_revision": if_revision}
+        end = None if timeout is None else end_after(timeout)
+        try:
+            await self.trivet.put(key, value, expires_at=end, evictable=evictable, **condition)
+        except TrivetError as error:
+            if error.code != "precondition_failed":
+                raise
+            return False
+        return True
 
     async def set(self, key: str, value: object, timeout: float | None, only_if_missing: bool) -> bool:
         """Reports whether the value was stored."""
@@ -79,13 +111,13 @@ class Entries:
             dropped = await self.set_many({key: dumps(value)}, timeout)
             return not dropped
         try:
-            return await self.put({key: dumps(value)}, timeout, only_if=[missing(key)])
+            return await self.put({key: dumps(value)}, timeout, if_revision=0)
         except TrivetError as error:
             self._drop_or_raise([key], error)
             return False
 
     async def set_many(self, values: Mapping[str, bytes], timeout: float | None) -> list[str]:
-        """Returns the keys whose values did not fit. Their previous values are deleted, so none is served stale."""
+        """Returns the keys whose values are too large. Their previous values are deleted, so none is served stale."""
         keys = list(values)
         if not keys:
             return []
@@ -94,7 +126,7 @@ class Entries:
                 await self.put(values, timeout)
                 return []
             except TrivetError as error:
-                if error.code != "too_large" or len(keys) == 1:
+                if error.code not in ("too_large", "quota_exceeded") or len(keys) == 1:
                     self._drop_or_raise(keys, error)
                     await self.delete_many(keys)
                     return keys
@@ -109,7 +141,7 @@ class Entries:
         item = await self.trivet.get(key)
         while item:
             stored = item.value if isinstance(item.value, bytes) else encode(item.value)
-            if await self.put({key: stored}, timeout, only_if=[unchanged(key, item.mod_revision)]):
+            if await self.put({key: stored}, timeout, if_revision=item.mod_revision):
                 return True
             if monotonic() > deadline:
                 raise TrivetError({"code": "unavailable", "detail": "the entry changes too often to be touched"})
@@ -133,7 +165,7 @@ class Entries:
         raise TrivetError({"code": "unavailable", "detail": "the member is too far behind to know the time left"})
 
     async def incr(self, key: str, delta: int, if_missing: Exception) -> Any:
-        return await self._with_room({key: dumps(delta)}, lambda: self._incr(key, delta, if_missing))
+        return await self.with_room(lambda: self._incr(key, delta, if_missing))
 
     async def _incr(self, key: str, delta: int, if_missing: Exception) -> Any:
         def increase(stored: object) -> bytes:
@@ -172,28 +204,26 @@ class Entries:
             await self.trivet.txn(then=[{"op": "delete", "start": self.prefix, "end": key_of(page["items"][-1])}])
         await self.trivet.txn(then=[{"op": "delete", "prefix": self.prefix}])
 
-    async def _with_room(self, values: Mapping[str, bytes], write: Callable[[], Awaitable[T]]) -> T:
-        """Runs a write of these values, and culls other entries if the quota of a prefix refuses it."""
-        try:
-            return await write()
-        except TrivetError as error:
-            if not is_prefix_full(error):
-                raise
-            refusal = error
-        needed_bytes = sum(charged_bytes(key, value) for key, value in values.items())
-        cull = Cull(self.trivet, self.prefix, self.key_for, self.has_standard_keys, values.keys(), needed_bytes)
-        try:
-            return await cull.retry(write, refusal)
-        except TrivetError as error:
-            if error.code == "permission_denied":  # a token for a part of the prefix cannot list the cache
-                raise refusal from None
-            raise
+    async def with_room(self, write: Callable[[], Awaitable[T]]) -> T:
+        """Runs a write. The cluster evicts entries before it refuses one, so only unmarked ones can be in the way."""
+        unmarked, more = Unmarked(self.trivet, self.prefix), True
+        deadline = monotonic() + self.trivet._api.timeout(None)
+        while True:
+            try:
+                return await write()
+            except TrivetError as error:
+                if error.code != "quota_exceeded" or not more or monotonic() > deadline:
+                    raise
+                try:
+                    more = await unmarked.make_room()
+                except TrivetError:
+                    raise error from None
 
     def _drop_or_raise(self, keys: Sequence[str], error: TrivetError) -> None:
-        """A value that does not fit may be dropped, unless it is a session.
+        """Only a value that is too large for any cache may be dropped. Dropping a throttle would turn it off.
 
         Dropping a session would log its user out, or make Django try 10,000 other keys for a new one.
         """
-        if error.code not in ("quota_exceeded", "too_large") or any(map(_is_only_copy, keys)):
+        if error.code != "too_large" or any(map(_is_only_copy, keys)):
             raise error
         self.on_drop(error)

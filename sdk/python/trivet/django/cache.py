@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from time import monotonic
 from typing import Any
 
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache, default_key_func
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
 from .._calls import Calls
@@ -27,9 +27,9 @@ _WARNING_INTERVAL_SECONDS = 60
 class TrivetCache(BaseCache):
     """Keeps its entries below `OPTIONS["prefix"]`, which is `cache/` by default. `LOCATION` replaces the endpoints.
 
-    Values are pickled, so whoever can write below the prefix can run code in this process. Give the prefix a quota:
-    when that is full, a write culls large and old entries. A value that still does not fit is not stored, and the one
-    that it was to replace is deleted. `add` and `incr` are atomic.
+    Values are pickled, so whoever can write below the prefix can run code in this process. The cluster evicts entries, but
+    no locks, to make room. A write that still finds none raises an error. A value that is too large is not stored, and
+    the one that it was to replace is deleted. `add` and `incr` are atomic.
 
     `ttl`, `keys`, `delete_pattern`, `lock` and `set(nx=True)` work as in django-redis.
     """
@@ -185,9 +185,7 @@ class TrivetCache(BaseCache):
         return self._entries(async_client(self._endpoints))
 
     def _entries(self, trivet: Calls) -> Entries:
-        is_default = self.key_func is default_key_func and type(self).make_key is BaseCache.make_key
-        has_standard_keys = is_default and "/" not in str(self.key_prefix)
-        return Entries(trivet, self._prefix, self._key, has_standard_keys, self._warn_of_drop)
+        return Entries(trivet, self._prefix, self._warn_of_drop)
 
     def _key(self, key: object, version: int | None = None) -> str:
         """Replaces a name that the cluster would refuse with its hash."""
