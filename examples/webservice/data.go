@@ -34,7 +34,7 @@ func cache(c *client.Client) {
 		price, err := prices.Get(r.Context(), r.PathValue("id"))
 		if err != nil {
 			price.Value = rand.Float64()
-			_, _ = prices.Put(r.Context(), r.PathValue("id"), price.Value, client.WithTTL(time.Minute)) // the cache may be full
+			_, _ = prices.Put(r.Context(), r.PathValue("id"), price.Value, client.WithTTL(time.Minute), client.Evictable())
 		}
 		return respond(w, price.Value)
 	})

@@ -198,8 +198,11 @@ func (s *site) checkLogouts() {
 func (s *site) checkCache() {
 	b := s.newBrowser()
 	require.Equal(s, b.expect("GET /price/mug", 200), b.expect("GET /price/mug", 200))
-	s.trivet("quota", "set", "cache/", "1")
-	require.NotEqual(s, b.expect("GET /price/pen", 200), b.expect("GET /price/pen", 200), "a full cache stores nothing")
+	s.trivet("quota", "set", "cache/", "500")
+	for i := range 10 {
+		request := fmt.Sprint("GET /price/", i)
+		require.Equal(s, b.expect(request, 200), b.expect(request, 200), "a full cache makes room")
+	}
 }
 
 // loadThroughALeaderKill returns the number of orders. Every request must succeed.

@@ -35,8 +35,8 @@ app.post('/logout-all', async (req, res) => {
 app.get('/price/:id', async ({ params: { id } }, res) => {
   const cached = await trivet.get(`cache/${id}`);
   const price = cached?.value ?? Math.random();
-  // A full cache refuses the put, which must not fail the request.
-  if (!cached) await trivet.put(`cache/${id}`, price, { ttl: 60_000 }).catch(console.error);
+  // A failed put must not fail the request.
+  if (!cached) await trivet.put(`cache/${id}`, price, { ttl: 60_000, evictable: true }).catch(console.error);
   res.json(price);
 });
 
