@@ -45,9 +45,11 @@ type lossless struct{ transform.Transformer }
 
 func (l lossless) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
 	nDst, nSrc, err = l.Transformer.Transform(dst, src, atEOF)
-	added := bytes.Count(dst[:nDst], []byte("\ufffd"))
-	for _, original := range []string{"\ufffd", "\xfd\xff", "\xff\xfd"} { // in UTF-8 and both forms of UTF-16
-		added -= bytes.Count(src[:nSrc], []byte(original))
+	added := bytes.Count(dst[:nDst], []byte("\ufffd")) - bytes.Count(src[:nSrc], []byte("\ufffd"))
+	for i := 0; added > 0 && i+1 < nSrc; i += 2 {
+		if unit := string(src[i : i+2]); unit == "\xfd\xff" || unit == "\xff\xfd" { // U+FFFD in UTF-16
+			added--
+		}
 	}
 	if added > 0 {
 		return 0, 0, errUndecodable

@@ -38,3 +38,13 @@ func TestAReplacementCharacterIsReadOnlyIfTheInputHasIt(t *testing.T) {
 	require.Error(t, err)
 	require.NotContains(t, string(text), "\ufffd")
 }
+
+func TestValidTextDoesNotHideAnUnpairedSurrogate(t *testing.T) {
+	// In UTF-16LE, the bytes of U+FFFD in the other byte order span the characters U+FF0C and U+56FD.
+	const valid = "\xff\xfe\x0c\xff\xfd\x56"
+	text, err := Decode([]byte(valid + "\xfd\xff"))
+	require.NoError(t, err)
+	require.Equal(t, "\uff0c\u56fd\ufffd", string(text))
+	_, err = Decode([]byte(valid + "\x00\xd8a\x00"))
+	require.Error(t, err)
+}
