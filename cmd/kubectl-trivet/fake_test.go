@@ -161,6 +161,7 @@ func (f *fake) objects(kind string) fields {
 	switch kind {
 	case "statefulset":
 		set := workload{Metadata: metadata{Name: "trivet", Annotations: map[string]string{operationAnnotation: f.operation, survivorAnnotation: f.survivor}}}
+		set.Metadata.CreationTimestamp = "2026-01-02T00:00:00Z"
 		set.Spec.Replicas, set.Spec.Ordinals.Start = f.replicas, f.start
 		set.Spec.Template.Spec = spec
 		found["trivet"] = set

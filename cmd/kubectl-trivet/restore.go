@@ -97,6 +97,7 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	case err != nil:
 		return err
 	case earlier != nil && earlier.Metadata.DeletionTimestamp == "" && earlier.Status.Phase != "Failed" &&
+		earlier.Metadata.CreationTimestamp >= c.set.Metadata.CreationTimestamp && // an older pod restored another installation
 		earlier.Metadata.Annotations[argumentsAnnotation] == meta.Annotations[argumentsAnnotation]:
 		c.say("An earlier run began this restore at %s, so it is not repeated. To repeat it, run the command once more.", earlier.Metadata.CreationTimestamp)
 	case earlier != nil && earlier.Metadata.DeletionTimestamp == "" && !earlier.finished():

@@ -148,3 +148,31 @@ func TestRestoreSaysHowToGiveUpIfTheBackupCannotBeRestarted(t *testing.T) {
 	require.ErrorContains(t, err, "The restore has succeeded")
 	require.Regexp(t, "(?s)"+safeToGiveUp+".*secret/trivet-restore.*rollout restart deployment/trivet-backup", err.Error())
 }
+
+func TestRestoreIgnoresTheFinishedPodOfAnEarlierInstallation(t *testing.T) {
+	dir := t.TempDir()
+	_, err := newFake(t, dir, 0).plugin("certs")
+	require.NoError(t, err)
+	for created, wantRestores := range map[string]int{"2026-01-01T00:00:00Z": 1, "2026-01-03T00:00:00Z": 0} {
+		f := newFake(t, dir, 3)
+		f.tasks["trivet-restore"] = taskResult{succeeded: true}
+		finished := &pod{Metadata: metadata{Name: "trivet-restore", CreationTimestamp: created}}
+		finished.Metadata.Annotations = map[string]string{argumentsAnnotation: strings.Join(restoreFlags{}.arguments(), " ")}
+		finished.Status.Phase = "Succeeded"
+		current, restores := finished, 0
+		run := restoring(f, func(args []string, _ []byte, stdout io.Writer) error {
+			switch args[0] {
+			case "get":
+				return json.NewEncoder(stdout).Encode(current)
+			case "create":
+				restores++
+				current = finished
+			case "delete":
+				current = nil
+			}
+			return nil
+		})
+		require.NoError(t, f.pluginWith(run, nil, "restore --yes"))
+		require.Equal(t, wantRestores, restores, created)
+	}
+}
