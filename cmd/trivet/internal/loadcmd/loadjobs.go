@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -182,12 +181,8 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	if err != nil {
 		return err
 	}
-	advance, err := l.canAdvanceGroups(ctx, name, jobs)
-	if err != nil {
+	if err := l.checkGroupPermission(ctx, name, jobs); err != nil {
 		return err
-	}
-	if !advance { // a holder that is loaded as blocked might never become ready
-		clear(begun)
 	}
 	var (
 		batch     [][]client.Op
@@ -198,7 +193,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	for j := range inDeliveryOrder(jobs) {
 		group := j.group()
 		blocked := j.holdsGroup() && begun[group] // another job may hold the group, so this one is loaded without its state
-		if advance && group != "" && (blocked || !queuekey.HasState(j.inInput.has)) {
+		if group != "" && (blocked || !queuekey.HasState(j.inInput.has)) {
 			waiting[group] = true
 		}
 		if j.inCluster.enqueued() || !j.inCluster.has(queuekey.Data) { // the cluster has the job already or, if its payload is gone, a worker has just finished it
@@ -242,10 +237,10 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 
 // listJobs sets inCluster for each job, and returns the groups that have jobs in the cluster.
 func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
-	reset := func(parts jobParts) {
+	reset := func() {
 		groups = map[string]bool{}
 		for _, j := range jobs {
-			j.inCluster = parts
+			j.inCluster = 0
 		}
 	}
 	visit := func(key, value string) {
@@ -260,11 +255,11 @@ func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*h
 			j.inCluster.add(part)
 		}
 	}
-	reset(0)
+	reset()
 	err := l.listQueue(ctx, name, visit)
 	switch {
 	case errors.Is(err, client.ErrCompacted): // fall back to a stream, which survives compaction but also transfers the payloads
-		reset(0)
+		reset()
 		stream := l.source
 		stream.Prefix = queuekey.QueuePrefix(name)
 		err = stream.Each(ctx, func(it connect.StreamedItem) error {
@@ -272,36 +267,14 @@ func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*h
 			return nil
 		})
 	case errors.Is(err, client.ErrPermissionDenied):
-		l.log.printf("warning: the token cannot read all of %.200q, so jobs that are already there may run twice", queuekey.QueuePrefix(name))
-		reset(1 << queuekey.Data)
-		err = l.readHeldKeys(ctx, jobs, visit)
+		err = partlyPermitted(name, err)
 	}
 	return groups, err
 }
 
-// readHeldKeys calls visit, one call at a time, for each held key that exists in the cluster. A token that may write
-// these keys may also read them.
-func (l *fileLoad) readHeldKeys(ctx context.Context, jobs map[string]*heldJob, visit func(key, value string)) error {
-	var mu sync.Mutex
-	readers, ctx := errgroup.WithContext(ctx)
-	readers.SetLimit(loadWriters)
-	for _, j := range jobs {
-		for _, k := range j.keys {
-			readers.Go(func() error {
-				item, err := l.c.Get(ctx, string(k.Key))
-				if errors.Is(err, client.ErrNotFound) {
-					return nil
-				} else if err != nil {
-					return err
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				visit(string(k.Key), string(item.Value))
-				return nil
-			})
-		}
-	}
-	return readers.Wait()
+// partlyPermitted explains a denied request. Without the whole queue, a load could run a job twice, or block a group.
+func partlyPermitted(name string, err error) error {
+	return fmt.Errorf("to enqueue the jobs, repeat the load with a token that can write all of %.200q: %w", queuekey.QueuePrefix(name), err)
 }
 
 // listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
@@ -378,9 +351,8 @@ func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applie
 	return first + second, unknown, err
 }
 
-// canAdvanceGroups reports whether any job has a group and the token permits advanceGroups. It warns if only the
-// permission is missing.
-func (l *fileLoad) canAdvanceGroups(ctx context.Context, name string, jobs map[string]*heldJob) (bool, error) {
+// checkGroupPermission fails if any job has a group, and the token does not permit advanceGroups.
+func (l *fileLoad) checkGroupPermission(ctx context.Context, name string, jobs map[string]*heldJob) error {
 	for _, j := range jobs {
 		if j.group() == "" {
 			continue
@@ -389,12 +361,11 @@ func (l *fileLoad) canAdvanceGroups(ctx context.Context, name string, jobs map[s
 		taken, member := placeholderKeys(name, 0)
 		_, err := l.c.Txn().Else(client.OpDelete(taken), client.OpDelete(member)).Commit(ctx)
 		if errors.Is(err, client.ErrPermissionDenied) {
-			l.log.printf("warning: the token cannot write all of %.200q, so two jobs of a group may run at once, or the group may stay blocked until you repeat the load with a token that can", queuekey.QueuePrefix(name))
-			return false, nil
+			return partlyPermitted(name, err)
 		}
-		return err == nil, err
+		return err
 	}
-	return false, nil
+	return nil
 }
 
 // placeholderKeys returns the keys of the i-th placeholder of advanceGroups.
