@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,8 +70,10 @@ The output is complete only if the exit status is 0.`,
 		}
 		// Count first, because the client's errors explain connection failures and missing revisions better
 		// than the stream's.
-		if _, err := c.Count(ctx, client.Prefix(args[0]), at...); err != nil {
+		if keys, err := c.Count(ctx, client.Prefix(args[0]), at...); err != nil {
 			return err
+		} else if keys == 0 && strings.Contains(args[0], "*") {
+			return cli.Failf(cli.ExitUsage, "no key begins with %q: pass a plain prefix such as users/, not a pattern with *", args[0])
 		}
 		e := export{
 			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},

@@ -241,3 +241,13 @@ func TestExportReadsAllKeysAtOneRevisionOrFails(t *testing.T) {
 		}
 	}
 }
+
+func TestExportRefusesAPatternUnlessKeysBeginWithIt(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("cron/*/5", "v")
+	s.put("logs/1", "v")
+	for prefix, want := range map[string]int{"logs/*": cli.ExitUsage, "cron/*": 0, "none/": 0} {
+		status, _, stderr := exportRows(t, s.cluster.Endpoints()[0], prefix)
+		require.Equal(t, want, status, stderr)
+	}
+}

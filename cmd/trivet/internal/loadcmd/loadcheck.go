@@ -113,6 +113,8 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		return checked, cli.Failf(cli.ExitUsage, "%s has %d bad rows: correct them, or list all with --dry-run --skip-bad-rows; nothing was loaded", l.log.name, l.count.bad)
 	case l.count.bad > 0 && !l.skipBadRows:
 		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", l.log.name, cli.Plural(l.count.bad, "bad row"))
+	case l.count.outside > 0 && l.count.outside+l.count.bad == l.totalRows:
+		return checked, cli.Failf(cli.ExitUsage, "%s has no row to load under %q: check --prefix, which takes no wildcards; nothing was compared or written", l.log.name, l.prefix)
 	}
 	return checked, nil
 }

@@ -111,9 +111,6 @@ func (l *fileLoad) findDifferences(ctx context.Context, in io.Reader, prefix str
 	if l.reportDialect(); err != nil {
 		return comparison{}, err
 	}
-	if l.count.outside > 0 && l.count.outside+l.count.bad == l.totalRows {
-		return comparison{}, cli.Failf(cli.ExitUsage, "%s has no row to load under %q, so a sync would empty that prefix: check --prefix, which takes no wildcards; nothing was compared or written", l.log.name, l.prefix)
-	}
 	result, err := l.merge(ctx, cmp.Or(prefix, inferPrefix(checked.commonPrefix)), found)
 	if err != nil {
 		return result, cli.PartlyDone{Err: orInterrupted(ctx, err), Done: "the comparison is incomplete, and nothing was written"}

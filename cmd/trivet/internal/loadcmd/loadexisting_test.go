@@ -80,3 +80,15 @@ func TestAnEmptyPipeIsLoadedOnlyIfNoRowsAreExpected(t *testing.T) {
 	status, _, _ = loadRows(t, s.cluster, "", "--expect-rows", "0")
 	require.Zero(t, status)
 }
+
+func TestAnInputWithoutRowsIsRefusedInEveryMode(t *testing.T) {
+	s := newSyncSite(t)
+	for _, mode := range []string{"", "--dry-run", "--compare"} {
+		for _, text := range []string{"", "\n", "\ufeff"} {
+			require.Contains(t, s.load(cli.ExitUsage, text, "--key u/{id} "+mode), "--expect-rows 0")
+			s.load(0, text, "--key u/{id} --expect-rows 0 "+mode)
+		}
+		s.load(0, "id,n\n", "--key u/{id} "+mode) // the header shows that the export ran
+		require.Contains(t, s.load(cli.ExitUsage, "id,n\n1,2\n", "--key u/{id} --prefix u/* "+mode), "no wildcards")
+	}
+}

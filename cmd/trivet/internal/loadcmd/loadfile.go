@@ -132,9 +132,6 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, cmp.Or(context.Cause(ctx), err))
 		}
 		defer file.Close()
-		if info, err := file.Stat(); err == nil && info.Size() == 0 && l.expectedRows == nil {
-			return cli.Failf(cli.ExitUsage, "%s is empty: check the command that provides it, or pass --expect-rows 0", l.log.name)
-		}
 	}
 	checked, err := l.checkAndRewind(ctx, file)
 	if err != nil {
@@ -269,7 +266,14 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 	o := l.format
 	o.Recognized = func(description string) { l.dialect = description }
 	err = rowfile.Read(in, o, filter, warn)
-	if l.totalRows = position + 1; err == nil && l.expectedRows != nil && uint64(l.totalRows) != *l.expectedRows {
+	l.totalRows = position + 1
+	if errors.Is(err, rowfile.ErrEmpty) {
+		if l.expectedRows == nil {
+			return fmt.Errorf("%w: check the command that wrote it, or pass --expect-rows 0", err)
+		}
+		err = nil
+	}
+	if err == nil && l.expectedRows != nil && uint64(l.totalRows) != *l.expectedRows {
 		return fmt.Errorf("found %s, but --expect-rows is %d: check that the export succeeded", cli.Plural(l.totalRows, "row"), *l.expectedRows)
 	}
 	return err

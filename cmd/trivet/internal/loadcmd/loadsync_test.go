@@ -178,9 +178,10 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	s.load(cli.ExitDone, numbered(5, identity), syncUsers)
 	before := s.items()
 	for _, c := range []struct{ file, flags, says string }{
-		{"", syncUsers, "would empty"},
+		{"", syncUsers, "the input is empty"},
+		{"", syncUsers + " --expect-rows 0", "would empty"},
 		{"id,n\n", syncUsers + " --expect-rows 0", "would empty"},
-		{"other,1\n", "--sync --yes --prefix u/", "would empty"},
+		{"other,1\n", "--sync --yes --prefix u/", "no row to load under"},
 		{part + `{"id":2,"n`, syncUsers, "line 3"},
 		{part, syncUsers, "only with --expect-rows"},
 		{"id,n\n0,12", syncUsers + " --expect-rows 1 --type n=integer", "no line ending"},
@@ -304,7 +305,7 @@ func TestAPrefixThatSelectsNoRowIsAnError(t *testing.T) {
 	for _, mode := range []string{"--compare", "--compare --if-absent", "--sync --yes"} {
 		require.Contains(t, s.load(cli.ExitUsage, `{"key":"u/0","value":"new"}`, "--prefix u/* "+mode), `no row to load under "u/*"`)
 		require.Contains(t, s.load(cli.ExitUsage, numbered(2, func(id int) int { return id }), "--key u/{id} --prefix u/* "+mode), `no row to load under "u/*"`)
-		s.load(0, "", "--prefix empty/ "+mode)
+		s.load(0, "", "--prefix empty/ --expect-rows 0 "+mode)
 		s.load(0, `{"key":"e/0","value":"","trivet_expires_at":"2020-01-01T00:00:00Z"}`+"\n"+`{"key":"u/0","value":""}`, "--prefix e/ "+mode)
 	}
 	require.Equal(t, "{}", string(s.items()["u/0"].Value))

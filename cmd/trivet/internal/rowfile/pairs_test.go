@@ -44,11 +44,13 @@ func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, two, pairs, name)
 	}
+	for _, file := range []string{"", "\r\n \n"} {
+		_, err := pairsOf(file)
+		require.ErrorIs(t, err, ErrEmpty)
+	}
 	for file, want := range map[string][]string{
-		"":                       nil,
-		"\r\n \n":                nil,
-		"Key, Value\nkey,1\n":    {`2 "key"="1" 0`},
-		"\n\na,\"x\ny\"\n\nb,\n": {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
+		"Key, Value\nkey,1\n":                                 {`2 "key"="1" 0`},
+		"\n\na,\"x\ny\"\n\nb,\n":                              {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
 		"\n{\"key64\":\"/w==\",\"value\":\"\",\"lease\":5}\n": {`2 "\xff"="" 5`},
 		strings.Repeat(" ", 300) + "\na,\nb,1\n":              {`2 "a"="" 0`, `3 "b"="1" 0`},
 		"Settings,\nvalue,key\n1,a\n":                         {`3 "a"="1" 0`},

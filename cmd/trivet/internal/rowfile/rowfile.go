@@ -113,6 +113,9 @@ const lookaheadBytes = 256 << 10
 
 var jsonStart = regexp.MustCompile(`^\s*(\{|\[\s*([\[\]{"0-9]|$))`)
 
+// ErrEmpty reports input that has only white space, as a failed export leaves it.
+var ErrEmpty = errors.New("the input is empty")
+
 // Read calls visit for each row, valid or not, and stops at the first error that visit returns. visit may retain the row.
 // Read also fails if the rest of the file cannot be parsed, if an option names a column that the file lacks, or if a
 // value suggests that a detected dialect is wrong. That can happen as late as the end of the file.
@@ -133,8 +136,7 @@ func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) e
 	case bytes.IndexByte(head[:min(2, len(head))], 0) >= 0, o.Key != nil && bytes.IndexByte(head[:min(4, len(head))], 0) >= 0:
 		return errors.New("line 1 has a NUL byte and may be UTF-16 without a byte order mark: save the file as UTF-8")
 	case len(bytes.TrimSpace(head)) == 0 && err != nil:
-		warn(1, "the input is empty")
-		return nil
+		return ErrEmpty
 	case o.Key == nil:
 		return readPairs(in, head, &o, visit, warn)
 	case jsonStart.Match(head) && o.Columns == nil && o.Separator == 0:

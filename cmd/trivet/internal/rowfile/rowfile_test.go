@@ -106,7 +106,7 @@ func TestIgnoredOrInvalidInputIsAlwaysReported(t *testing.T) {
 		"# users\n{\"id\":1}\n":              {`error: the input looks like JSON`},
 		"id,a,a\n":                           {`error: line 1: two columns are named "a"`},
 		"PK\x03\x04":                         {`error: this is a workbook`},
-		"":                                   {`1 warning: the input is empty`},
+		"":                                   {`error: the input is empty`},
 
 		`{"id":1}` + "\n" + `{"id":2` + "\n5\n" + `{"a":1}` + "\n" + `{"id":3,"id":4}` + "\n" + `{"id":"\ud800"}` + "\n" + `{"id":5}`: {
 			`1 u/1`, `2 bad: invalid JSON`, `3 bad: expected a JSON object`, `4 bad: the key field "id" is missing`, `5 bad: field "id" appears twice`, `6 bad: invalid JSON: unpaired`, `7 u/5`,
