@@ -60,6 +60,7 @@ compacted; in that case, restart with --initial.`,
 	flags.Uint64Var(&from, "from", 0, "start at this revision (default: the next change)")
 	flags.BoolVar(&initial, "initial", false, "print the existing keys first")
 	flags.StringVar(&command, "exec", "", "run this shell command for each event")
+	cli.NeedValues(cmd, "exec")
 	cmd.MarkFlagsMutuallyExclusive("from", "initial")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
