@@ -109,8 +109,8 @@ var pages = []page{
 	{file: "docs/backups.md", then: []string{"docs/restore.md", "docs/encrypt-backups.md", "docs/drills.md"}, begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
 		// The cluster is idle from before this time.
 		"trivet restore --from /mnt/backups --to ": {before: `before=$(date -u +%FT%T.%NZ); soon trivet restore --from /mnt/backups --to "$before" -o try`},
-		"trivet restore --from /mnt/backups --yes": {before: "back_up_production_and_start_staging", after: "check_staging"},
-		"age-keygen ": {needs: "age-keygen"},
+		"trivet restore --from /mnt/backups &&":    {before: "back_up_production_and_start_staging", after: "check_staging"},
+		"age-keygen ":                              {needs: "age-keygen"},
 	}},
 	{file: "docs/restore-a-prefix.md", begins: `. "$TESTDATA/machines.sh"; . "$TESTDATA/audit.sh"; audited_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
 		"$ jq ":                                {before: "delete_through_a_follower"},

@@ -2,10 +2,12 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -87,7 +89,9 @@ func (f *targetFlags) histories(ctx context.Context, stderr io.Writer, from stri
 		return nil, nil, err
 	}
 	all, err := backup.Archives(ctx, t, keys)
-	if err != nil {
+	if errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil, fmt.Errorf("%w: --from takes a backup's directory or bucket; for a snapshot file, use trivet snapshot restore", err)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	var found []backup.Series

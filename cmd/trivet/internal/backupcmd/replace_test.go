@@ -214,3 +214,13 @@ func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 		require.Empty(t, out.String())
 	}
 }
+
+func TestTheWrongRestoreCommandNamesTheRightOne(t *testing.T) {
+	s := newSite(t)
+	status, stderr := clitest.Execute(t, NewRestore(), nil, io.Discard, "--from", s.save(), "--yes", "--endpoints", s.endpoint)
+	require.NotZero(t, status)
+	require.Contains(t, stderr, "use trivet snapshot restore")
+	status, stderr = clitest.Execute(t, NewSnapshot(), nil, io.Discard, "restore", t.TempDir(), "--yes", "--endpoints", s.endpoint)
+	require.NotZero(t, status)
+	require.Contains(t, stderr, "use trivet restore --from")
+}

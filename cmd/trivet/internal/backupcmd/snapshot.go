@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -234,7 +235,9 @@ const ageHeader = "age-encryption.org/"
 // verifyUserSnapshot verifies a user-supplied snapshot, with a specific error if it is still encrypted.
 func verifyUserSnapshot(file io.Reader) (*store.SnapshotInfo, error) {
 	r := bufio.NewReaderSize(file, 1<<20)
-	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {
+	if first, err := r.Peek(len(ageHeader)); errors.Is(err, syscall.EISDIR) {
+		return nil, errors.New("this is a directory, not a snapshot file: for a backup, use trivet restore --from DIR")
+	} else if string(first) == ageHeader {
 		return nil, errors.New("the file is encrypted: decrypt it with age -d, or use trivet restore --from DIR --age-identity FILE")
 	}
 	return store.VerifySnapshot(r)

@@ -15,6 +15,7 @@ trivet() {
       # The target is not empty, so only a new snapshot shows that this process has started, and handles SIGTERM.
       [[ $* != *--age-recipient* ]] || soon encrypted
       ;;
+    "snapshot restore "* | "restore --from $PWD/backups") command trivet "$@" --yes ;; # the reader confirms
     *) command trivet "$@" ;;
   esac
 }
