@@ -28,6 +28,7 @@ const (
 // Command is a request to a driver. Op is one of:
 //
 //	get, put, add  the client's call on Key; add adds 1
+//	bytes          get the bytes of Key
 //	touch          restart the TTL of Key
 //	update         add 1 to Key with update; if Value is set, the function's first call does the same
 //	enqueue        add a job to the queue Key; its handler adds 1 to Key/jobs with the acknowledgment
@@ -36,6 +37,7 @@ const (
 //	finish         let that job add 1 to Key/hold, and write Key/guarded under the lock
 //	resolve        make every host name resolve to Value
 //	close          start Count adds on a second client, close it, and wait for them
+//	together       start the adds and puts of Calls in one turn of an event loop, and report how each has ended
 //	state          report the State
 type Command struct {
 	ID        int    `json:"id"`
@@ -49,6 +51,9 @@ type Command struct {
 	TTLMS      int64 `json:"ttl_ms,omitempty"`
 	// CancelMS is when the caller cancels an add, by an AbortSignal or asyncio.wait_for.
 	CancelMS int64 `json:"cancel_ms,omitempty"`
+	// Options are further options of an add or a put, whose names are the same in both languages.
+	Options map[string]int `json:"options,omitempty"`
+	Calls   []Command      `json:"calls,omitempty"`
 }
 
 // State is what a driver has observed since hold.
@@ -62,6 +67,8 @@ type State struct {
 	Runs map[string]int
 	// Updates counts the calls of update's function.
 	Updates int
+	// Errors has the error of each call of together, or nil.
+	Errors []*Error
 	// Failures are the errors that ended the watch or the worker.
 	Failures    []string
 	LockLost    bool `json:"lock_lost"`

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path"
 	"regexp"
 	"strconv"
 	"strings"
@@ -68,16 +67,20 @@ func TestIdleClientsRetainNoLargeResults(t *testing.T) {
 	w.eventually("the results to be released", func() bool { return w.retainedBytes(beforeExpiry) < valueBytes })
 }
 
-// Each write takes a second, and twice as many arrive as a client has slots for. Their callers cancel them instead of giving a timeout.
+// Each write takes a second, even in a batch, and twice as many arrive as a client has slots for. Their callers cancel them instead of giving a timeout.
 func TestOverloadWithCancellation(t *testing.T) {
 	const perSecond, seconds, limit = 64, 20, 4 * time.Second
 	w := newWorld(t, false)
 	var sent sync.Map
 	p := w.intercept(func(r *http.Request) {
-		if key := path.Base(r.URL.Path); strings.HasPrefix(key, "slow-") {
-			sent.Store(key, true)
-			time.Sleep(time.Second)
+		var work time.Duration
+		for _, op := range operations(r) {
+			if strings.HasPrefix(op.Key, "slow-") {
+				sent.Store(op.Key, true)
+				work += time.Second
+			}
 		}
+		time.Sleep(work)
 	})
 	for _, language := range []Language{TypeScript, Python} {
 		w.startIdle(language, []string{p.url})

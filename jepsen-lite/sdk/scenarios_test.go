@@ -3,17 +3,8 @@
 package sdk
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"log"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -85,38 +76,10 @@ func (w *world) surviveAt(endpoints []string, inject func() error) {
 	w.verify()
 }
 
-// A proxy drops the first response to every write, after the cluster has applied it.
 func TestLostResponses(t *testing.T) {
 	w := newWorld(t, false)
-	target, err := url.Parse(w.urls[w.leader])
-	require.NoError(t, err)
-	var seen sync.Map
 	var replays atomic.Int64
-	proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{
-		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target) },
-		Transport: &http.Transport{TLSClientConfig: w.tls.Clone(), MaxIdleConnsPerHost: 32},
-		ModifyResponse: func(r *http.Response) error {
-			if r.Header.Get("Trivet-Replayed") != "" {
-				replays.Add(1)
-			}
-			numbered, _, _ := strings.Cut(r.Request.Header.Get("Trivet-Session"), ";ack")
-			if identity := numbered + r.Request.Header.Get("Idempotency-Key"); identity != "" {
-				if _, repeated := seen.LoadOrStore(identity, true); !repeated {
-					return errors.New("dropped")
-				}
-			}
-			return nil
-		},
-		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
-		ErrorLog:     log.New(io.Discard, "", 0),
-	})
-	certificate, err := tls.LoadX509KeyPair(w.path("certs/n1/api.crt"), w.path("certs/n1/api.key"))
-	require.NoError(t, err)
-	proxy.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
-	proxy.StartTLS()
-	t.Cleanup(proxy.Close)
-
-	w.start([]string{proxy.URL}, longTTL)
+	w.start([]string{w.loseResponses(&replays).url}, longTTL)
 	w.each(w.traffic(30, 4))
 	w.verify()
 	require.GreaterOrEqual(t, replays.Load(), int64(2*30))

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/client"
 )
 
 // startIdle starts a driver that holds nothing, so it sends only what it is told to.
@@ -75,7 +77,7 @@ func TestDroppedIdleConnections(t *testing.T) {
 				wasted.Add(1)
 			}
 			<-r.Context().Done()
-		case strings.Contains(r.URL.Path, "burst"): // each call needs a connection of its own
+		case strings.Contains(r.URL.Path, "burst"): // these calls are not batched, so each needs a connection
 			if _, again := arrived.LoadOrStore(r.Method+r.URL.Path, true); !again && inBurst.Add(1) == 4*burst {
 				close(complete)
 			}
@@ -89,12 +91,12 @@ func TestDroppedIdleConnections(t *testing.T) {
 	key := func(s *subject, i int) string { return fmt.Sprint("burst/", s.name, i/2) }
 	for _, s := range w.subjects {
 		for i := range burst {
-			_, err := w.admin.Put(w.ctx, key(s, 2*i), []byte("0"))
+			_, err := w.admin.Put(w.ctx, key(s, 2*i), []byte("0"), client.WithTTL(time.Hour))
 			require.NoError(t, err)
 		}
 	}
 	w.each(func(s *subject) error {
-		return w.atOnce(s, 2*burst, func(i int) Command { return Command{Op: []string{"get", "add"}[i%2], Key: key(s, i)} })
+		return w.atOnce(s, 2*burst, func(i int) Command { return Command{Op: []string{"bytes", "touch"}[i%2], Key: key(s, i)} })
 	})
 	// The stalled burst has caused more attempts and probes. Those that are still in flight must not count.
 	for n := int64(-1); n != lingering.Load() && w.ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {

@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from trivet import AsyncClient, Client, Snapshot
 
@@ -70,7 +71,20 @@ async def close_after_adds(key: str, count: int) -> None:
     await adds
 
 
-def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None, cancel_ms=None, count=None):
+def describe(error: BaseException) -> dict[str, object]:
+    return {"code": getattr(error, "code", None), "outcome": getattr(error, "outcome", None), "message": str(error)}
+
+
+async def together(calls: list[dict[str, Any]]) -> list[object]:
+    async def run(call: dict[str, Any]) -> None:
+        timeout, cancel = (call[name] / 1000 if name in call else None for name in ("timeout_ms", "cancel_ms"))
+        write = getattr(async_client, call["op"])(call["key"], call.get("value", 1), timeout=timeout, **call.get("options", {}))
+        await (asyncio.wait_for(write, cancel) if cancel else write)
+
+    return [error and describe(error) for error in await asyncio.gather(*map(run, calls), return_exceptions=True)]
+
+
+def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None, cancel_ms=None, count=None, calls=None):
     timeout = deadline_ms / 1000 - time.time() if deadline_ms else timeout_ms and timeout_ms / 1000
     match op:
         case "get":
@@ -78,6 +92,8 @@ def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=
                 raise KeyError(key)
         case "put":
             client.put(key, value, timeout=timeout)
+        case "bytes":
+            client.get_bytes(key)
         case "touch":
             client.touch(key)
         case "update":
@@ -86,6 +102,8 @@ def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=
             asyncio.run_coroutine_threadsafe(asyncio.wait_for(async_client.add(key), cancel_ms / 1000), loop).result()
         case "add":
             client.add(key, timeout=timeout)
+        case "together":
+            return {"errors": asyncio.run_coroutine_threadsafe(together(calls), loop).result()}
         case "enqueue":
             client.enqueue(key, "jobs")
         case "lock":
@@ -112,7 +130,7 @@ def respond(command):
     try:
         response["state"] = execute(**command)
     except Exception as error:
-        response["error"] = {"code": getattr(error, "code", None), "outcome": getattr(error, "outcome", None), "message": str(error)}
+        response["error"] = describe(error)
     with mutex:
         print(json.dumps(response), flush=True)
 

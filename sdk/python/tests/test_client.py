@@ -17,10 +17,10 @@ from datetime import datetime, timezone
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from types import SimpleNamespace
 
 from examples import signup
 from trivet import Client, Deleted, PermanentError, TrivetError
+from trivet._http import Response
 
 client = Client(timeout=60)
 logging.getLogger("trivet").setLevel(logging.ERROR)
@@ -185,8 +185,10 @@ class ClientTest(unittest.TestCase):
     def test_holds_a_group_for_a_running_handler_after_the_next_job_was_lost_before_its_start(self):
         ids, events, stop = ["last", "lost", "first"], [], threading.Event()
 
-        def respond(body: object) -> SimpleNamespace:
-            return SimpleNamespace(content=json.dumps(body).encode())
+        def respond(body: object) -> Response:
+            response = Response("POST")
+            response.chunks.append(json.dumps(body).encode())
+            return response
 
         async def send(_, path, *__, **___):
             if path.endswith("/lost/extend"):
@@ -207,7 +209,7 @@ class ClientTest(unittest.TestCase):
                 stop.set()
 
         with Client() as scripted:
-            scripted._api.send = send
+            scripted._api._call = send
             scripted.work("q", handle, stop=stop, concurrency=3, visibility=3, job_timeout=600, grace=600, max_backoff=1)
         self.assertEqual([event for event in events if event != "renewed"], ["first", "last"])
 

@@ -299,10 +299,10 @@ class UpdateOnceTest(PoolTest):
 
         def change(values: list[Any]) -> object:
             self.leave()
-            self.client._api.send = without_reads
+            self.client._api._call = without_reads
             return deposit(values)
 
-        guard, send = self.join(), self.client._api.send
+        guard, send = self.join(), self.client._api._call
         with self.assertRaisesRegex(TrivetError, "^unavailable"):
             self.client.update_once(self.once, self.keys, change, guard=guard)
 

@@ -1,24 +1,28 @@
-"""Encodes requests, queues them, and gives writes an identity."""
+"""Encodes requests, batches and queues them, and gives writes an identity."""
 
 import asyncio
 import math
 import os
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from time import monotonic
 from typing import Any
 
 from . import _session
 from ._attempt import Call
+from ._batch import Entry
+from ._batcher import Batcher
 from ._conceal import conceal_keys
 from ._config import Config
-from ._errors import CLOSED, TrivetError
+from ._errors import CLOSED, UNSENT, TrivetError
 from ._gate import Gates, Ticket
 from ._hooks import Hooks
 from ._http import Response
 from ._json import decoder, encode
+from ._operation import Operation, encode_operation
 from ._runtime import TICK, Runtime
-from ._session import MAX_RETAINED_BYTES, Session, Sessions
+from ._session import MAX_RETAINED_BYTES, Session, Sessions, ends_session
 from ._transport import Transport
 from ._turns import Turns
 from ._values import BINARY, Duration, duration, escape, in_seconds
@@ -46,6 +50,7 @@ class Process:
         self.sessions = Sessions()
         self.turns = Turns(runtime)
         self.pending: set[object] = set()  # what `close` waits for
+        self.batchers: dict[str, Batcher] = {}
 
 
 class Api:
@@ -70,9 +75,22 @@ class Api:
         return self.config.timeout if given is None else in_seconds(given)
 
     async def json(self, method: str, path: str, query: Parameters | None = None, body: object = NO_BODY, **options: Any) -> Any:
-        return self.decode((await self.send(method, path, query, body, **options)).content)
+        """Returns the document of a response. A request that names its `operation` shares a batch with concurrent ones."""
+        response = await self._call(method, path, query, body, **options)
+        if not isinstance(response, Response):
+            return response
+        document = self.decode(response.content)
+        if "operation" in options and (remaining := response.headers.get(b"trivet-remaining")):
+            document["remaining_ms"] = int(remaining)
+        return document
 
-    async def send(
+    async def send(self, method: str, path: str, query: Parameters | None = None, body: object = NO_BODY, **options: Any) -> Response:
+        """Sends a request of its own."""
+        response = await self._call(method, path, query, body, **options)
+        assert isinstance(response, Response)
+        return response
+
+    async def _call(
         self,
         method: str,
         path: str,
@@ -90,7 +108,8 @@ class Api:
         stop: Callable[[], bool] | None = None,
         unused: Callable[[Response], object] | None = None,
         label: str = "",
-    ) -> Response:
+        operation: Operation | None = None,
+    ) -> Response | dict[str, Any]:
         """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes."""
         if self.closed and not cleanup:
             raise TrivetError(CLOSED.copy())
@@ -106,16 +125,24 @@ class Api:
             call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
         self.hooks.trace(call)
 
-        async def in_turn() -> Response:
+        async def in_turn() -> Response | dict[str, Any]:
             if lasting:
                 process.pending.add(ticket)
-            if not (wait or urgent) and (bell := gate.enter(ticket)):
+            batcher = operation and self._batcher(process, "writes" if write else "queries" if operation[0] == "query" else "reads")
+            encoded = operation and batcher and batcher.gathers(gate, ticket.began) and encode_operation(operation, query, call)
+            if batcher and encoded and (result := await batcher.submit(Entry(call, encoded, ticket), gate)):
+                return result
+            # A write that may have been applied must not be refused as unsent.
+            if not (wait or urgent or call.doubt) and (bell := gate.enter(ticket)):
                 await bell.wait()
                 if not ticket.may_send():
-                    raise TrivetError({"code": "unavailable", "detail": "the call timed out behind other calls of this client, and was not sent"})
-            if once and "idempotency-key" not in call.headers:
-                return await self._write(process, call, deadline)
-            return (await process.transport.send(call, deadline))[0]
+                    raise TrivetError(UNSENT.copy())
+            response, sent, in_session = None, monotonic(), once and not call.doubt and "idempotency-key" not in call.headers
+            try:
+                return (response := await self._transmit(process, in_session, call, deadline))
+            finally:
+                if batcher:
+                    batcher.learn(1, response, sent, deadline)
 
         def leave(canceled: bool = False) -> None:
             process.pending.discard(ticket)
@@ -135,7 +162,16 @@ class Api:
         self.hooks.report(call, ticket.began, None)
         return response
 
-    async def _write(self, process: Process, call: Call, deadline: float) -> Response:
+    def _batcher(self, process: Process, kind: str) -> Batcher:
+        """Queries have their own, because one can take much longer than a get, and older members have no such operation."""
+        if not (batcher := process.batchers.get(kind)):
+            send = partial(self._transmit, process, kind == "writes")
+            batcher = process.batchers.setdefault(kind, Batcher(self.runtime, self.decode, send, process.pending))
+        return batcher
+
+    async def _transmit(self, process: Process, in_session: bool, call: Call, deadline: float) -> Response:
+        if not in_session:
+            return (await process.transport.send(call, deadline))[0]
         session = process.sessions.take(self.config.token()) or await self._open(process, call, deadline)
         sent, keep, retained = (monotonic(), time.time()), True, session.retained_bytes
         try:
@@ -148,17 +184,18 @@ class Api:
                 await session.end(process.transport, min(monotonic() + 0.5, deadline))
             return response
         except TrivetError as error:
-            if error.outcome == "not_applied":  # a refusal replaces the last result only if the cluster remembers it
+            if error.outcome == "not_applied" and not call.batch:  # a refusal replaces the last result only if the cluster remembers it
                 session.retained_bytes = max(retained, len(str(error.problem)))
-            overtaken = error.code == "bad_request" and error.outcome == "unknown" and "was acknowledged" in error.problem.get("detail", "")
-            if overtaken or error.code == "session_expired":
+            if ends_session(error.problem):
                 keep = False
                 process.sessions.clear()
-            if overtaken:  # not resent: a member may have applied it, and been refused when it resent it to a new leader
-                raise TrivetError({"code": "session_expired", "detail": "a clone of this process used its session", "outcome": "unknown"}) from error
+                if error.code != "session_expired":  # not resent: a member may have applied it, and been refused when it resent it to a new leader
+                    detail = "a clone of this process used its session"
+                    raise TrivetError({"code": "session_expired", "detail": detail, "outcome": "unknown"}) from error
             raise
         finally:
-            if keep:
+            # Another write in the session would acknowledge the seqs of a batch's calls that go on alone.
+            if keep and not (call.batch and call.batch.in_doubt()):
                 process.sessions.give_back(session, self.config)
 
     async def _open(self, process: Process, write: Call, deadline: float) -> Session:
@@ -179,6 +216,8 @@ class Api:
                     raise
             finally:
                 write.failed_attempts = call.failed_attempts
+                if write.batch:
+                    write.batch.attempts = call.failed_attempts
         return session
 
     async def close(self) -> None:

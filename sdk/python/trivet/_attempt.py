@@ -6,12 +6,16 @@ import math
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from time import monotonic
+from typing import TYPE_CHECKING
 
 from ._connection import Connection, Steps
 from ._endpoint import Endpoint
 from ._errors import Problem
 from ._http import Response, new_response
 from ._runtime import Interest
+
+if TYPE_CHECKING:
+    from ._batch import Batch
 
 # A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s.
 SILENCE = 15.0
@@ -37,6 +41,8 @@ class Call:
     tick: Callable[[], None] | None = None  # runs regularly while the call waits
     unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
     label: str = ""  # its name for the hook `on_call`, instead of that of its route
+    batch: "Batch | None" = None  # supplies the body of each attempt, at the moment when it is sent
+    doubt: bool = False  # an earlier request with its identity may have applied it
     failed_attempts: int = 0  # once it has ended: those that were retried or left unanswered
 
 
@@ -64,6 +70,8 @@ class Attempt:
         self.node = connection.node if connection else None
         self.began, self.check, self._needs_ready = monotonic(), check, needs_ready
         self._steps = self._run()
+        if call.batch:
+            call.batch.attempts += 1
 
     @property
     def silence(self) -> float:
@@ -91,7 +99,7 @@ class Attempt:
     def _run(self) -> Steps:
         connection = self.connection or (yield from self._connect())
         if self.check:
-            response = yield from self._exchange(connection, PROBE)
+            response = yield from self._exchange(connection, PROBE, b"")
             if response.status == 503 and self._needs_ready:
                 raise ConnectionError("the member is not ready")
             if not response.reusable:
@@ -101,8 +109,10 @@ class Attempt:
             self._reusable = True
             raise ConnectionError("the call has ended")
         self.sent = monotonic()
-        response = yield from self._exchange(connection, self.call)
-        self.result = response if response.status < 300 or response.status == 304 else _problem(response)
+        body, end = self.call.batch.begin() if self.call.batch else (self.call.body, None)
+        response = yield from self._exchange(connection, self.call, body)
+        result = response if response.status < 300 or response.status == 304 else _problem(response)
+        self.result = end(result) if end and self.wanted else result  # any thread may advance an unwanted attempt
 
     def _connect(self) -> Generator[Interest | None, None, Connection]:
         addresses = yield from self.endpoint.addresses()
@@ -122,18 +132,18 @@ class Attempt:
             yield from connection.handshake(self.endpoint.tls, self.endpoint.host)
         return connection
 
-    def _exchange(self, connection: Connection, call: Call) -> Generator[Interest | None, None, Response]:
+    def _exchange(self, connection: Connection, call: Call, body: bytes) -> Generator[Interest | None, None, Response]:
         endpoint, self._reusable, intact = self.endpoint, False, True
         headers = {"host": endpoint.authority}
         if self.token and endpoint.sees_token and call is not PROBE:
             headers["authorization"] = f"Bearer {self.token}"
-        if call.body or call.method != "GET":
-            headers["content-length"] = str(len(call.body))
+        if body or call.method != "GET":
+            headers["content-length"] = str(len(body))
         headers.update(call.headers)
         lines = "\r\n".join(map(": ".join, headers.items()))
         target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={round(call.commit_timeout * 1000)}ms"
         try:
-            yield from connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + call.body)
+            yield from connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + body)
         except ConnectionError:  # a member refuses a body that is too large without reading it
             intact = False
         response = new_response(call.method)

@@ -5,6 +5,8 @@ from typing import Any, Literal
 
 Problem = dict[str, Any]
 CLOSED: Problem = {"code": "closed", "detail": "the client is closed"}
+STOPPED: Problem = {"code": "aborted", "detail": "the call was stopped"}
+UNSENT: Problem = {"code": "unavailable", "detail": "the call timed out behind other calls of this client, and was not sent"}
 log = logging.getLogger("trivet")
 
 
@@ -31,6 +33,16 @@ class PermanentError(Exception):
 
 def describe(problem: Problem) -> str:
     return f"{problem['code']}: {problem.get('detail') or problem.get('title')}"
+
+
+def timed_out(last: Problem | None) -> Problem:
+    return {"code": "unavailable", "detail": "no member served the call in time" + (f"; the last error was {describe(last)}" if last else "")}
+
+
+def is_transient(problem: Problem) -> bool:
+    """Reports whether another attempt may succeed soon. An upgrade can take hours."""
+    code = problem["code"]
+    return code == "internal" or (bool(problem.get("retryable")) and code not in ("locked", "https_required", "upgrading"))
 
 
 def has_code(error: BaseException, *codes: str) -> bool:

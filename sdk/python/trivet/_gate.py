@@ -21,13 +21,20 @@ class Ticket:
     timeout: float
     bell: Bell | None = None
     admitted: bool = False
+    overtaken: int = 0  # by newer calls, while it was the oldest
+
+    def left(self) -> float:
+        return self.began + self.timeout - monotonic()
+
+    def has_time(self, now: float) -> bool:
+        return now - self.began < 0.9 * self.timeout
 
     def may_send(self) -> bool:
-        return self.admitted and monotonic() - self.began < 0.9 * self.timeout
+        return self.admitted and self.has_time(monotonic())
 
 
 class Gate:
-    """Limits the calls in flight.
+    """Limits the requests in flight.
 
     Calls are admitted in order until the oldest has used half of its time, and then the newest first. Otherwise every call of an
     overload would be sent just before its deadline, and applied after it. A call with a tenth of its time left is not sent.
@@ -40,22 +47,30 @@ class Gate:
         self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
         self._overdue: set[Ticket] = set()
         self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
+        self._in_order = 0  # how many more calls are admitted in order, however late the oldest is
         self._canceled_age, self._canceled_until = math.inf, -math.inf  # of the last canceled call, and how long that counts
+
+    def has_room(self) -> bool:
+        return len(self._inside) < SLOTS and not self._waiting
 
     def enter(self, ticket: Ticket) -> Bell | None:
         """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
         with self._mutex:
-            if len(self._inside) < SLOTS and not self._waiting:
+            if self.has_room():
                 self._inside[ticket] = ticket.began
                 return None
-            ticket.bell, self._waiting[ticket] = self._runtime.bell(ticket.timeout), None
+            ticket.bell, self._waiting[ticket] = self._runtime.bell(ticket.left()), None
             return ticket.bell
+
+    def canceled(self, ticket: Ticket) -> None:
+        """Notes that a call which had to wait was canceled, in the queue or in flight."""
+        self._canceled_age = monotonic() - ticket.began
+        self._canceled_until = monotonic() + min(self._canceled_age, LONGEST_TURN)
 
     def leave(self, ticket: Ticket, canceled: bool = False) -> None:
         """It may be repeated."""
         if canceled and ticket.bell:
-            self._canceled_age = monotonic() - ticket.began
-            self._canceled_until = monotonic() + min(self._canceled_age, LONGEST_TURN)
+            self.canceled(ticket)
         if ticket.bell:
             ticket.bell.close()
         with self._mutex:
@@ -76,7 +91,12 @@ class Gate:
             while self._waiting and len(self._inside) < SLOTS:
                 oldest = next(iter(self._waiting))
                 allowed = min(oldest.timeout, self._canceled_age if now < self._canceled_until else math.inf)
-                ticket, _ = self._waiting.popitem(last=now - oldest.began > allowed / 2)
+                if oldest.overtaken >= len(self._waiting):  # the backlog is left from a stall, and not from an overload
+                    self._in_order = len(self._waiting)
+                newest = self._in_order == 0 and now - oldest.began > allowed / 2
+                self._in_order = max(self._in_order - 1, 0)
+                oldest.overtaken += newest
+                ticket, _ = self._waiting.popitem(last=newest)
                 self._inside[ticket], ticket.admitted = now, True
                 assert ticket.bell
                 ticket.bell.ring()

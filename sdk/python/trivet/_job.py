@@ -7,6 +7,7 @@ from typing import Any, Generic
 
 from ._api import Api
 from ._errors import TrivetError, log
+from ._operation import TXN
 from ._runtime import E, Flag, run
 from ._values import Objects, TxnResult, escape, operations, present, value_of
 
@@ -41,7 +42,7 @@ class BaseJob(Generic[E]):
         body = {"then": [*operations(ops), {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
         try:
             self._acknowledging = True
-            result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=source.ending.is_set)
+            result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, operation=TXN, timeout=math.inf, stop=source.ending.is_set)
             self._ended = True
             return TxnResult(True, result["revision"], result["results"][:-1])
         finally:
@@ -61,7 +62,8 @@ class BaseJob(Generic[E]):
         ending, body = self._source.ending, present(receipt=self._receipt, **how)
         timeout, stop = (EXIT_TIME, None) if ending.is_set() else (math.inf, ending.is_set)
         try:
-            await self._source.api.send("POST", f"{self._path}/nack", None, body, timeout=timeout, stop=stop)
+            operation = ("nack", {"queue": self._source.queue, "id": self.id})
+            await self._source.api.json("POST", f"{self._path}/nack", None, body, operation=operation, timeout=timeout, stop=stop)
         except TrivetError as error:
             if error.code != "job_lost":
                 log.warning("queue %s: job %s was not released, and waits for its visibility timeout: %s", self._source.queue, self.id, error)

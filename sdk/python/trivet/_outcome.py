@@ -9,11 +9,16 @@ from ._errors import Problem
 REMEMBERED = (404, 409, 412, 422, 423)
 
 
+def outcome_of(last: Problem, write: bool, identified: bool, doubt: bool) -> Literal["not_applied", "unknown"]:
+    settled = identified and last.get("status") in REMEMBERED and last.get("outcome") != "unknown"
+    return "unknown" if write and doubt and not settled else "not_applied"
+
+
 class Outcome:
     """Collects how the attempts of one call ended."""
 
     def __init__(self, call: Call) -> None:
-        self._call, self._doubt = call, False
+        self._call, self._doubt = call, call.doubt
 
     def failed(self, problem: Problem) -> None:
         self._doubt |= problem.get("outcome") == "unknown"
@@ -25,5 +30,4 @@ class Outcome:
     def decide(self, last: Problem) -> Literal["not_applied", "unknown"]:
         """Takes the problem that ends the call."""
         identified = "trivet-session" in self._call.headers or "idempotency-key" in self._call.headers
-        settled = identified and last.get("status") in REMEMBERED and last.get("outcome") != "unknown"
-        return "unknown" if self._call.write and self._doubt and not settled else "not_applied"
+        return outcome_of(last, self._call.write, identified, self._doubt)

@@ -42,10 +42,15 @@ class Bell(Protocol):
 
 
 class Runtime(Protocol[E]):
+    has_turns: bool
+
     def loop(self) -> asyncio.AbstractEventLoop | None: ...
     def event(self) -> E: ...
     def bell(self, timeout: float) -> Bell: ...
     async def sleep(self, seconds: float) -> None: ...
+
+    async def end_turn(self) -> None:
+        """Lets the other tasks that are ready run first."""
 
     async def wait(self, event: E, timeout: float = LONGEST) -> bool:
         """Reports whether the event is set within the timeout."""
@@ -56,8 +61,8 @@ class Runtime(Protocol[E]):
     async def result(self, returned: Any) -> Any:
         """Completes what a function of the user has returned."""
 
-    def spawn(self, function: Background) -> Callable[[], object]:
-        """Starts a thread or a task. The result cancels it, if the runtime can."""
+    def spawn(self, function: Background, ended: Callable[[], None] | None = None) -> Callable[[], object]:
+        """Starts a thread or a task. The result cancels it, if the runtime can. `ended` runs even if it is canceled before its start."""
 
     async def finish(self, function: Background) -> None:
         """Runs a cleanup, which continues even if its caller is canceled."""
@@ -103,6 +108,11 @@ class _ThreadBell:
 
 
 class _Threads:
+    has_turns = False
+
+    async def end_turn(self) -> None:
+        pass
+
     def loop(self) -> None:
         return None
 
@@ -136,8 +146,15 @@ class _Threads:
             raise TypeError("the function returned a coroutine, which nothing runs: use AsyncClient")
         return returned
 
-    def spawn(self, function: Background) -> Callable[[], object]:
-        threading.Thread(target=lambda: run(function()), name="trivet", daemon=True).start()
+    def spawn(self, function: Background, ended: Callable[[], None] | None = None) -> Callable[[], object]:
+        def main() -> None:
+            try:
+                run(function())
+            finally:
+                if ended:
+                    ended()
+
+        threading.Thread(target=main, name="trivet", daemon=True).start()
         return lambda: None
 
     async def finish(self, function: Background) -> None:
@@ -188,6 +205,8 @@ class _TaskBell:
 class _Tasks:
     """Sockets are registered only during a wait, so a client is not tied to one event loop."""
 
+    has_turns = True
+
     def __init__(self) -> None:
         self._running: set[asyncio.Task[object]] = set()  # a loop holds only weak references
         self._alarm: _Alarm | None = None  # the latest
@@ -207,6 +226,9 @@ class _Tasks:
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def end_turn(self) -> None:
+        await asyncio.sleep(0)
 
     async def wait(self, event: asyncio.Event, timeout: float = LONGEST) -> bool:
         if not event.is_set():
@@ -239,8 +261,11 @@ class _Tasks:
         task.add_done_callback(self._running.discard)
         return task
 
-    def spawn(self, function: Background) -> Callable[[], object]:
-        return self._start(function).cancel
+    def spawn(self, function: Background, ended: Callable[[], None] | None = None) -> Callable[[], object]:
+        task = self._start(function)
+        if ended:
+            task.add_done_callback(lambda _: ended())
+        return task.cancel
 
     async def finish(self, function: Background) -> None:
         await asyncio.shield(self._start(function))

@@ -2,7 +2,7 @@
 
 A cloned process, such as a restored VM snapshot, shares its sessions with the original, and cannot tell: members replay the result of
 a sequence number whatever the request, and set Trivet-Replayed for their own resends too. So the number is made a fingerprint.
-A session carries one write at a time, which lets `ack` jump to any number, and the low 32 bits are unique to the write.
+A session carries one request at a time, which lets `ack` jump to any number, and the low 32 bits are unique to the request.
 """
 
 import collections
@@ -15,7 +15,7 @@ import zlib
 
 from ._attempt import Call
 from ._config import Config
-from ._errors import TrivetError
+from ._errors import Problem, TrivetError
 from ._runtime import THREADS, run
 from ._transport import Transport
 
@@ -36,6 +36,16 @@ def idempotency_key() -> str:
     return hashlib.sha256(_entropy()).hexdigest()[:32]
 
 
+def session_header(session: int, first_seq: int, place: int = 0) -> str:
+    return f"{session};seq={first_seq + place};ack={first_seq - 1}"
+
+
+def ends_session(problem: Problem) -> bool:
+    """Reports whether a write's session has expired, or a clone of this process has overtaken the write in it."""
+    overtaken = problem["code"] == "bad_request" and problem["outcome"] == "unknown" and "was acknowledged" in problem.get("detail", "")
+    return bool(overtaken or problem["code"] == "session_expired")
+
+
 class Session:
     def __init__(self, id: int, token: str) -> None:
         self.id, self.token = id, token
@@ -53,8 +63,11 @@ class Session:
 
     def identify(self, call: Call) -> None:
         self._tick = min(self._next_tick(), LAST_TICK)
-        seq = self._tick << 32 | zlib.crc32(call.body, zlib.crc32(_entropy() + (call.method + call.target).encode()))
-        call.headers["trivet-session"] = f"{self.id};seq={seq};ack={seq - 1}"
+        fingerprint = zlib.crc32(call.body, zlib.crc32(_entropy() + (call.method + call.target).encode()))
+        if call.batch:
+            call.batch.identity = self.id, self._tick << 32 | fingerprint % (2**32 - call.batch.places)
+        else:
+            call.headers["trivet-session"] = session_header(self.id, self._tick << 32 | fingerprint)
 
     async def end(self, transport: Transport, deadline: float) -> None:
         with contextlib.suppress(TrivetError):  # then it expires

@@ -10,7 +10,7 @@ from typing import Any
 
 from ._attempt import LONGEST_COMMIT, Attempt, Call
 from ._config import Config
-from ._errors import CLOSED, Problem, TrivetError, describe
+from ._errors import CLOSED, STOPPED, Problem, TrivetError, is_transient, timed_out
 from ._http import Response
 from ._outcome import Outcome
 from ._router import Balancer, Members
@@ -39,7 +39,8 @@ class Transport:
         racing: list[Attempt] = []
         deadline += call.wait
         call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
-        last, failures, not_before, applied, answered = "", 0, 0.0, False, False
+        last: Problem | None = None
+        failures, not_before, applied, answered = 0, 0.0, False, False
         try:
             while True:
                 self.sweep()
@@ -49,7 +50,7 @@ class Transport:
                 if problem := self.interruption(call):
                     break
                 if not now < deadline:
-                    problem = {"code": "unavailable", "detail": f"no member served the call in time{last}"}
+                    problem = timed_out(last)
                     break
                 waiting = tried and tried[-1].result is None
                 if waiting and call.continued_at < math.inf and router.is_alive(tried[-1]):
@@ -88,7 +89,7 @@ class Transport:
                 failures += 1
                 rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
                 not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
-                last = f"; the last error was {describe(problem)}"
+                last = problem
             outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf for a in racing))  # a parent goes on sending
             raise TrivetError({**problem, "outcome": outcome.decide(problem)})
         finally:
@@ -103,7 +104,7 @@ class Transport:
         if self.closes_at < math.inf and (not call.lasting or monotonic() > self.closes_at):
             return CLOSED
         if call.stop and call.stop():
-            return {"code": "aborted", "detail": "the call was stopped"}
+            return STOPPED
         if os.getpid() != self.pid:  # greenlets survive a fork
             return {"code": "unavailable", "detail": "the process was forked during the call"}
         return None
@@ -132,10 +133,9 @@ class Transport:
         return same[1].sent < math.inf
 
     def _retries(self, attempt: Attempt, problem: Problem) -> bool:
-        code = problem["code"]
-        if code == "unauthenticated":
+        if problem["code"] == "unauthenticated":
             return self._config.token(reload=True) != attempt.token
-        return code == "internal" or (bool(problem.get("retryable")) and code not in ("locked", "https_required", "upgrading"))
+        return is_transient(problem)
 
     def _abandon(self, attempt: Attempt) -> None:
         attempt.wanted = False

@@ -1,12 +1,21 @@
 /** @import { Config } from './config.js' */
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
-/** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'label'>} ApiOptions */
+/** @import { OpResult, RequestOptions } from './types.js' */
+/**
+ * @typedef {object} Operation What a request is as an operation of a batch. Its other fields are those of the request.
+ * @property {'get' | 'put' | 'patch' | 'delete' | 'add' | 'txn' | 'enqueue' | 'nack' | 'query'} [op]
+ * @property {string} [subject] The key, queue or index in the path.
+ * @property {string} [id] The job in the path.
+ * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
+ */
+/** @typedef {RequestOptions & Operation & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'label'>} ApiOptions */
+import { Batcher } from './batcher.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
-import { closedError, hasCode, TrivetError } from './errors.js';
+import { closedError, hasCode, orMissing, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
 import { observe, trace } from './hooks.js';
+import { operationOf } from './operation.js';
 import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
@@ -22,11 +31,12 @@ const slots = 32;
 /** `close` waits for the next pending write for a third of the timeout, up to this. */
 const maxDrainTime = 20_000;
 
-/** Encodes calls, queues them, and gives writes an identity. */
+/** Encodes calls, batches and queues them, and gives writes an identity. */
 export class Api {
   /** Writes that the cluster defers must not hold up reads, and neither may hold up renewals. */
   #gates = { reads: new Gate(slots), writes: new Gate(slots), urgent: new Gate(slots) };
   #sessions;
+  #batchers;
   /** The number of writes and urgent calls that `close` waits for. */
   #pending = 0;
   #progress = new Bell();
@@ -40,35 +50,91 @@ export class Api {
   constructor(config) {
     this.transport = new Transport(config);
     this.#sessions = new Sessions(this.transport);
+    const { reads, writes } = this.#gates;
+    // A query can take much longer than a get, and older members have no such operation.
+    this.#batchers = { reads: this.#batcher(reads), queries: this.#batcher(reads), writes: this.#batcher(writes, this.#sessions) };
+  }
+
+  /** @type {(gate: Gate, sessions?: Sessions) => Batcher} */
+  #batcher(gate, sessions) {
+    /** @type {(call: Call) => Promise<OpResult | undefined>} */
+    const alone = async (call) => {
+      let attempt;
+      const began = now();
+      try {
+        // A write that may have been applied must not be refused as unsent.
+        attempt = await this.#queue(call, !sessions, call.doubt ? undefined : gate);
+      } catch (error) {
+        if (call.method === 'GET') return orMissing(error);
+        throw error;
+      } finally {
+        batcher.learn(1, attempt?.body.length ?? 0, attempt?.began ?? began, call.deadline);
+      }
+      const result = /** @type {OpResult} */ (parse(attempt.body.toString())), remaining = attempt.response?.headers['trivet-remaining'];
+      if (remaining !== undefined) result.remaining_ms = Number(remaining);
+      return result;
+    };
+    const batcher = new Batcher({ transport: this.transport, gate, sessions, alone, finish: sessions && ((sent) => this.finish(sent)) });
+    return batcher;
   }
 
   /**
+   * Sends a request of its own.
    * @param {string} method
    * @param {string} path
    * @param {ApiOptions} [options]
    * @returns {Promise<Attempt>}
    */
   async send(method, path, options = {}) {
-    const { timeout = this.transport.config.timeout, repeatable = method === 'GET' || method === 'HEAD', write = !repeatable, urgent, wait } = options;
-    if (this.#closing && !urgent) throw closedError();
-    const call = encode(method, path, options, write, now() + timeout + (wait ?? 0));
-    const { onCall, traceparent } = this.transport.config;
+    const { repeatable = method === 'GET' || method === 'HEAD', write = !repeatable, urgent, wait } = options;
+    const call = this.#prepare(method, path, options, write, now());
+    const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'];
+    return this.#follow(call, this.#queue(call, repeatable, gate), Boolean(gate && (write || urgent)));
+  }
+
+  /**
+   * Sends a request that names its `op`, together with concurrent ones. A get of a missing key returns undefined.
+   * @template [T=OpResult]
+   * @param {string} method
+   * @param {string} path
+   * @param {ApiOptions} options
+   * @returns {Promise<T>}
+   */
+  operate(method, path, options) {
+    const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
+    const batcher = write ? this.#batchers.writes : options.op === 'query' ? this.#batchers.queries : this.#batchers.reads;
+    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, operationOf(call, options), began), write));
+  }
+
+  /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */
+  #prepare(method, path, options, write, began) {
+    const { timeout, traceparent } = this.transport.config;
+    if (this.#closing && !options.urgent) throw closedError();
+    const call = encode(method, path, options, write, began + (options.timeout ?? timeout) + (options.wait ?? 0));
     if (traceparent && !call.stream) trace(call, traceparent);
-    const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'], drained = gate && (write || urgent);
-    if (drained) this.#pending++;
-    const turn = gate?.enter(timeout, call.signal), result = turn ? turn.then(() => this.#run(call, repeatable, gate)) : this.#run(call, repeatable, gate);
-    if (turn && call.signal) {
-      const began = now();
-      result.catch((error) => hasCode(error, 'aborted') && gate?.aborted(began));
-    }
+    return call;
+  }
+
+  /** @type {<T>(call: Call, result: Promise<T>, drained: boolean) => Promise<T>} */
+  #follow(call, result, drained) {
+    const { onCall } = this.transport.config;
     if (onCall && !call.stream) observe(call, result, onCall);
-    if (drained) result.then(this.#settled, this.#settled);
+    if (drained) this.finish(result);
+    return result;
+  }
+
+  /** @type {(call: Call, repeatable: boolean, gate?: Gate) => Promise<Attempt>} */
+  #queue(call, repeatable, gate) {
+    const began = now(), turn = gate?.enter(call.deadline - began, call.signal);
+    if (!turn) return this.#run(call, repeatable, gate);
+    const result = turn.then(() => this.#run(call, repeatable, gate));
+    if (call.signal) result.catch((error) => hasCode(error, 'aborted') && gate?.aborted(began));
     return result;
   }
 
   /** @type {(call: Call, repeatable: boolean, gate?: Gate) => Promise<Attempt>} */
   #run(call, repeatable, gate) {
-    const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call);
+    const result = repeatable || call.doubt || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call);
     gate?.hold(result);
     return result;
   }
@@ -89,7 +155,7 @@ export class Api {
     return this.send(method, path, options).then(({ body }) => parse(body.toString()));
   }
 
-  /** Makes `close` wait for a sequence of urgent calls. @param {Promise<void>} cleanup */
+  /** Makes `close` wait for a write, or for a sequence of urgent calls. @param {Promise<unknown>} cleanup */
   finish(cleanup) {
     this.#pending++;
     cleanup.then(this.#settled, this.#settled);
@@ -120,13 +186,13 @@ function encode(method, path, options, write, deadline) {
   }
   /** @type {Record<string, string>} */
   const headers = {};
-  let body;
+  let body = options.encoded;
   if (options.body !== undefined) {
     const bytes = bytesOf(options.body);
     // Bytes are copied, because a retry must send the same ones.
-    body = bytes ? Buffer.from(bytes) : Buffer.from(stringify(options.body));
-    headers['content-type'] = bytes ? 'application/octet-stream' : 'application/json';
+    body = bytes ? Buffer.from(bytes) : stringify(options.body);
   }
+  if (body !== undefined) headers['content-type'] = typeof body === 'string' ? 'application/json' : 'application/octet-stream';
   if (guard !== undefined) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null) headers[name.toLowerCase()] = value;
   return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, unused, label };

@@ -14,11 +14,13 @@ import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
 const pageSize = 1000;
-const storeMethods = /** @type {const} */ (['get', 'getMany', 'txn', 'delete']);
+const storeMethods = /** @type {const} */ (['get', 'txn', 'delete']);
 const maxTxnOps = 512;
 const values = 'json';
 const queryOptions = ['equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
 const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
+/** @type {<T>(raw: t.RawItem & Pick<t.OpResult, 'remaining_ms'>) => t.Item<T>} */
+const timedItemOf = (raw) => Object.assign(/** @type {t.Item<never>} */ (itemOf(raw)), timeLeft(raw.remaining_ms));
 const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
 
 /** A client of a Trivet cluster. A process needs only one. Reads are linearizable, and each write is applied at most once. */
@@ -49,8 +51,10 @@ export class Trivet {
    * @returns {Promise<t.Item<T> | undefined>}
    */
   async get(key, options = {}) {
-    const found = await this.#api.send('GET', `${keyPath(key)}?values=${values}`, common(options)).catch(orMissing);
-    return found && Object.assign(/** @type {t.Item<T>} */ (itemOf(parse(found.body.toString()))), timeLeft(found.response?.headers['trivet-remaining']));
+    const { timeout, signal } = common(options);
+    /** @type {t.RawItem & t.OpResult | undefined} */
+    const found = await this.#api.operate('GET', `${keyPath(key)}?values=${values}`, { op: 'get', subject: key, timeout, signal });
+    return found && timedItemOf(found);
   }
 
   /**
@@ -69,8 +73,8 @@ export class Trivet {
       const then = ops.slice(items.length, items.length + size);
       try {
         /** @type {t.TxnResult} */
-        const { results } = await this.#api.json('POST', '/v1/txn', { ...shared, timeout: deadline - now(), query: { values }, body: { then }, repeatable: true });
-        for (const result of results) items.push(result.status === 404 ? undefined : { ...itemOf(/** @type {t.RawItem} */ (result)), ...timeLeft(result.remaining_ms) });
+        const { results } = await this.#api.operate('POST', '/v1/txn', { ...shared, op: 'txn', timeout: deadline - now(), query: { values }, body: { then }, repeatable: true });
+        for (const result of results) items.push(result.status === 404 ? undefined : timedItemOf(/** @type {t.RawItem} */ (result)));
       } catch (error) {
         if (!hasCode(error, 'too_large') || then.length === 1) throw error;
         size = Math.ceil(then.length / 2);
@@ -99,7 +103,7 @@ export class Trivet {
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined, evictable: options.evictable || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision'), query, body: encodeValue(value) });
+    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query, encoded: encodeValue(value), ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision') });
   }
 
   /**
@@ -154,7 +158,7 @@ export class Trivet {
    */
   async patch(key, patch, options = {}) {
     const shared = forWrite(options, 'ifRevision');
-    return this.#api.json('PATCH', keyPath(key), { ...shared, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
+    return this.#api.operate('PATCH', keyPath(key), { ...shared, op: 'patch', subject: key, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
   }
 
   /**
@@ -164,7 +168,7 @@ export class Trivet {
    */
   async delete(key, options = {}) {
     /** @type {{deleted: number}} */
-    const { deleted } = await this.#api.json('DELETE', keyPath(key), forWrite(options, 'ifRevision'));
+    const { deleted } = await this.#api.operate('DELETE', keyPath(key), { op: 'delete', subject: key, ...forWrite(options, 'ifRevision') });
     return deleted > 0;
   }
 
@@ -180,7 +184,7 @@ export class Trivet {
   async add(key, delta = /** @type {D} */ (1), options = {}) {
     if (delta === null) throw new TypeError('the delta is null');
     /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
-    const sum = await this.#api.json('POST', keyPath(key), { ...forWrite(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
+    const sum = await this.#api.operate('POST', keyPath(key), { op: 'add', subject: key, query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) }, ...forWrite(options, 'min', 'max', 'ttl') });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
   }
 
@@ -205,7 +209,7 @@ export class Trivet {
    */
   async txn(txn, options = {}) {
     refuseUnknown('the transaction', txn, 'if', 'then', 'else', 'guard');
-    return this.#api.json('POST', '/v1/txn', { ...forWrite(options), query: { values }, body: encodeTxn(txn) });
+    return this.#api.operate('POST', '/v1/txn', { op: 'txn', query: { values }, body: encodeTxn(txn), ...forWrite(options) });
   }
 
   /**
@@ -260,7 +264,7 @@ export class Trivet {
     const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
     const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
-    const page = await this.#api.json('POST', `/v1/indexes/${segment(index)}/query`, { timeout, signal, query: { values }, body, repeatable: true });
+    const page = await this.#api.operate('POST', `/v1/indexes/${segment(index)}/query`, { op: 'query', subject: index, timeout, signal, query: { values }, body, repeatable: true });
     return { ...page, items: page.items.map((raw) => itemOf(raw)) };
   }
 
@@ -330,7 +334,7 @@ export class Trivet {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
     const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique };
-    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...forWrite(options, 'delay', 'runAt', 'group', 'unique'), body });
+    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, 'delay', 'runAt', 'group', 'unique') });
   }
 
   /**

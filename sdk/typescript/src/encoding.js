@@ -12,9 +12,12 @@ const mark = randomUUID();
 const marked = new RegExp(`"${mark}([\\d.eE+-]+)"`, 'g');
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
+/** Matches the start of every integer beyond 2^53, but hardly any lease ID, fraction or digits within a string. */
+const largeInteger = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/;
+
 /** @type {<T>(text: string) => T} */
 export function parse(text) {
-  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  if (!largeInteger.test(text)) return JSON.parse(text);
   const quoted = text.replace(stringOrNumber, (token) => (/^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token));
   if (quoted.length === text.length) return JSON.parse(text);
   return JSON.parse(quoted, (_, value) => (typeof value === 'string' && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value));
@@ -23,6 +26,10 @@ export function parse(text) {
 /** @type {(text: string) => unknown} */
 export const parseNumbersAsText = (text) => JSON.parse(text.replace(stringOrNumber, (token) => (token.startsWith('"') ? token : `"${token}"`)));
 
+/** Reports whether an object may have a number that JSON.stringify would write differently, such as 1.0. @param {string} text */
+export const hasInexactNumber = (text) => (text.match(/[\s:,[]-?(?:\d+[.eE][\d.eE+-]+|\d{16,})(?=[\s,\]}])|-0(?=[\s,\]}])/g) ?? [])
+  .some((found) => found === '-0' || String(Number(found.slice(1))) !== found.slice(1));
+
 /** Refuses an object whose contents JSON.stringify would drop, such as a Set. @param {object} value */
 function checkObject(value) {
   const type = Object.prototype.toString.call(value).slice(8, -1);
@@ -30,8 +37,25 @@ function checkObject(value) {
   if (Object.keys(value).length === 0 || Symbol.iterator in value) throw new TypeError(`a value of type ${type} has no JSON form: convert it to an array, an object or a string`);
 }
 
+/** Reports whether JSON.stringify needs no help with a value, which makes it several times faster. @type {(value: unknown, depth: number) => boolean} */
+function isPlain(value, depth) {
+  if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean' || value === undefined || Number.isFinite(value);
+  if (value === null) return true;
+  if (depth === maxDepth || 'toJSON' in value) return false;
+  if (Array.isArray(value)) return value.every((each) => isPlain(each, depth + 1));
+  if (Object.getPrototypeOf(value) !== Object.prototype) return false;
+  for (const name in value) if (!isPlain(/** @type {Record<string, unknown>} */ (value)[name], depth + 1)) return false;
+  return true;
+}
+
+/** @type {(document: unknown, numberText?: NumberText) => string | undefined} */
+const stringifyPlain = (document, numberText) => (!numberText && isPlain(document, 0) ? JSON.stringify(document) : undefined);
+
 /** @type {(document: unknown, numberText?: NumberText) => string} */
-export function stringify(document, numberText) {
+export const stringify = (document, numberText) => stringifyPlain(document, numberText) ?? stringifyAny(document, numberText);
+
+/** @type {(document: unknown, numberText?: NumberText) => string} */
+function stringifyAny(document, numberText) {
   let marks = false;
   const text = JSON.stringify(document, function (name, value) {
     const exact = typeof value === 'bigint' ? String(value) : numberText?.(this, name, value);
@@ -57,12 +81,14 @@ export function bytesOf(value) {
 
 /**
  * Returns the body of a put. A put accepts any bytes, so this refuses the JSON that the cluster would not read as a document.
- * @type {(value: unknown, numberText?: NumberText) => Uint8Array}
+ * @type {(value: unknown, numberText?: NumberText) => Uint8Array | string}
  */
 export function encodeValue(value, numberText) {
+  const plain = stringifyPlain(value, numberText);
+  if (plain && !plain.includes('\\ud')) return plain;
   const bytes = bytesOf(value);
-  if (bytes) return bytes;
-  const text = stringify(value, numberText);
+  if (bytes) return Buffer.from(bytes); // a copy, because a retry must send the same bytes
+  const text = stringifyAny(value, numberText);
   for (let i = 0, depth = 0, quoted = false; i < text.length; i++) {
     const char = text[i];
     if (char === '"') quoted = !quoted;
@@ -73,7 +99,7 @@ export function encodeValue(value, numberText) {
     else if (char === '}' || char === ']') depth--;
     else if ((char === '{' || char === '[') && ++depth > maxDepth) throw new TypeError(`the value is nested more than ${maxDepth} levels deep`);
   }
-  return Buffer.from(text);
+  return text;
 }
 
 /** Escapes a path segment, so that no proxy resolves its dots. @param {string} name */

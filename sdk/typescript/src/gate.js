@@ -7,6 +7,7 @@ import { now, tick } from './time.js';
  * @property {number} half When it has used half of its time.
  * @property {number} last When too little time is left to send it.
  * @property {AbortSignal | undefined} signal
+ * @property {number} overtaken How many newer calls were admitted while it was the oldest.
  * @property {number} patience How many calls of `excuse` it stays for.
  * @property {(how?: 'excused') => void} admit
  * @property {(error: Error) => void} refuse
@@ -18,9 +19,12 @@ const longestTurn = 2000;
 const maxOverdue = 128;
 /** Bounds the effect of a signal that is aborted early, for another reason than a deadline. */
 const shortestSignal = 500;
+/** A call that has used more than this share of its time is not sent. */
+export const lastShare = 0.9;
+export const unsent = { code: 'unavailable', detail: 'the call timed out behind other calls of this client, and was not sent' };
 
 /**
- * Limits the calls in flight. Once the oldest waiting call has used half of its time, the newest go first. Otherwise
+ * Limits the requests in flight. Once the oldest waiting call has used half of its time, the newest go first. Otherwise
  * every call of an overload would be sent just before its deadline, and end with an unknown outcome.
  *
  * A signal does not tell when it will be aborted, so its time is taken from the last call that was. Turning to the newest
@@ -35,6 +39,8 @@ export class Gate {
   /** Those before `#first` have left. @type {Waiter[]} */
   #waiting = [];
   #first = 0;
+  /** How many more calls are admitted in order, however late the oldest is. */
+  #inOrder = 0;
   /** One timer serves all waiters, so that they need no timers or listeners of their own. @type {NodeJS.Timeout | undefined} */
   #sweeper;
   /** Calls that expire together share an error, which costs more to create than the rest of their wait. @type {TrivetError | undefined} */
@@ -55,7 +61,11 @@ export class Gate {
     if (this.#free > 0) return void this.#free--;
     this.#sweeper ??= setInterval(() => { this.#endLongTurns(); this.#sweep(); }, tick);
     const time = now();
-    return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * 0.9, signal, patience, admit, refuse }));
+    return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * lastShare, signal, overtaken: 0, patience, admit, refuse }));
+  }
+
+  hasRoom() {
+    return this.#free > 0;
   }
 
   /** Lets the waiters that have no patience left go on without a slot. */
@@ -85,6 +95,19 @@ export class Gate {
     return time > half || (signal !== undefined && time < this.#aborted.until && time - began > this.#aborted.after / 2);
   }
 
+  /**
+   * Decides whether the newest call goes next. Once as many calls have overtaken the oldest as are waiting, the backlog
+   * is left from a stall and not from an overload, so it is served in order.
+   * @type {(oldest: Waiter, time: number) => boolean}
+   */
+  #overtakes(oldest, time) {
+    const length = this.#waiting.length - this.#first;
+    if (oldest.overtaken >= length) this.#inOrder = length;
+    if (this.#inOrder > 0) this.#inOrder--;
+    else if (this.#late(oldest, time)) return ++oldest.overtaken > 0;
+    return false;
+  }
+
   #endLongTurns() {
     for (const [call, began] of this.#turns) {
       if (now() - began < longestTurn || this.#overdue >= maxOverdue) return;
@@ -96,7 +119,7 @@ export class Gate {
 
   leave() {
     for (let oldest; (oldest = this.#waiting[this.#first]);) {
-      const time = now(), next = this.#late(oldest, time) ? this.#waiting.pop() : this.#waiting[this.#first++];
+      const time = now(), next = this.#overtakes(oldest, time) ? this.#waiting.pop() : this.#waiting[this.#first++];
       if (next && this.#keep(next, time)) return next.admit();
     }
     this.#free++;
@@ -113,7 +136,7 @@ export class Gate {
     if (this.#closed) refuse(closedError());
     else if (signal?.aborted) refuse(abortedError(signal));
     else if (time < last) return true;
-    else refuse(this.#expired ??= new TrivetError({ code: 'unavailable', detail: 'the call timed out behind other calls of this client, and was not sent' }));
+    else refuse(this.#expired ??= new TrivetError({ ...unsent }));
     return false;
   }
 

@@ -1,5 +1,5 @@
 /** @import { Config } from './config.js' */
-/** @import { Call } from './transport.js' */
+/** @import { Call, Exchange } from './transport.js' */
 /** @import { Problem } from './types.js' */
 import http from 'node:http';
 import https from 'node:https';
@@ -138,9 +138,14 @@ export class Attempt {
     this.member = member;
     this.token = token;
     this.#wait = call.wait ?? 0;
-    const finish = (/** @type {Problem | undefined} */ problem) => {
+    /** @type {Exchange | undefined} */
+    let exchange;
+    const finish = (/** @type {Problem | undefined} */ problem, /** @type {import('node:net').Socket | undefined} */ socket = undefined) => {
       if (this.done) return;
-      [this.done, this.problem] = [true, problem];
+      [this.done, this.problem] = [true, exchange ? exchange.end(problem, this.body) : problem];
+      // The balancer may give a new connection to a healthy member.
+      const status = this.problem?.status ?? 0;
+      if (member.balanced && (status >= 500 || status === 421)) socket?.destroy();
       member.abandoned.delete(this);
       report(this);
     };
@@ -150,7 +155,7 @@ export class Attempt {
     /** @type {Record<string, string | number>} */
     const headers = {};
     if (token && member.seesToken) headers.authorization = `Bearer ${token}`;
-    if (call.body) headers['content-length'] = call.body.length;
+    if (call.body) headers['content-length'] = Buffer.byteLength(call.body);
     Object.assign(headers, call.headers);
     const { host, port, agent } = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
     const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path, headers });
@@ -162,6 +167,7 @@ export class Attempt {
       if (this.#background) socket.unref();
       if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.sent = true; });
       else this.sent = true;
+      if (call.exchange) request.end((exchange = call.exchange()).body);
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
@@ -177,12 +183,10 @@ export class Attempt {
       const chunks = [];
       response.on('data', (chunk) => chunks.push(chunk)).on('end', () => {
         this.body = Buffer.concat(chunks);
-        // The balancer may give a new connection to a healthy member.
-        if (member.balanced && (status >= 500 || status === 421)) socket.destroy();
-        finish(ok ? undefined : problemOf(status, this.body.toString()));
+        finish(ok ? undefined : problemOf(status, this.body.toString()), socket);
       });
     });
-    request.end(call.body);
+    if (!call.exchange) request.end(call.body);
   }
 
   /** How long a running member has held it, as far as regular calls of this method show. Behind a balancer, the call must be `probed`. */

@@ -1,11 +1,11 @@
-/** @import { Api } from './api.js' */
+/** @import { Api, ApiOptions } from './api.js' */
 /** @import { Trivet } from './client.js' */
 /** @import { Compare, Op, OpResult, Txn, TxnResult } from './types.js' */
 import { apiProperty } from './api.js';
-import { Batcher } from './batcher.js';
-import { encodeTxn, keyOf, stringify } from './encoding.js';
+import { encodeTxn, keyOf } from './encoding.js';
 import { hasCode } from './errors.js';
 import { expiryAfter } from './store-key.js';
+import { now } from './time.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
@@ -20,15 +20,16 @@ const pageSize = 500;
 export class SessionKeys {
   #trivet;
   #prefix;
-  #reads;
-  #puts;
-  #touches;
-  #deletes;
   /**
    * For each key that is being written, a promise that resolves when all those writes have ended.
    * @type {Map<string, Promise<unknown>>}
    */
   #pendingWrites = new Map();
+  /**
+   * The same for the puts that can create a key. One that is applied after a later delete would bring the session back.
+   * @type {Map<string, Promise<unknown>>}
+   */
+  #pendingCreations = new Map();
 
   /**
    * @param {Trivet} trivet
@@ -37,11 +38,6 @@ export class SessionKeys {
   constructor(trivet, prefix) {
     this.#trivet = trivet;
     this.#prefix = prefix;
-    const closers = this.#api?.closers ?? new Set();
-    this.#reads = new Batcher((ops) => this.#read(ops), closers);
-    this.#puts = new Batcher((ops) => this.#send(ops), closers);
-    this.#touches = new Batcher((ops) => this.#send(ops, { label: 'touch' }), closers);
-    this.#deletes = new Batcher((ops) => this.#send(ops, { label: 'delete' }), closers);
   }
 
   /**
@@ -70,12 +66,11 @@ export class SessionKeys {
   put(key, document, { ttl, mustExist }) {
     /** @type {Op} */
     const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, expires_at: expiryAfter(ttl) };
-    if (!this.#api) {
-      if (mustExist) return this.#track(key, this.#trivet.txn({ if: [exists(key)], then: [put] }));
-      return this.#callUnlessForeign(key, () => this.#trivet.txn({ if: [], then: [put] }));
-    }
-    const op = mustExist ? ifExists(key, put) : this.#unlessForeign(key, put);
-    return this.#track(key, this.#puts.add(key, op, { mergeable: mustExist, length: document.data.length }));
+    if (mustExist) return this.#write(key, { if: [exists(key)], then: [put] });
+    const written = this.#api
+      ? this.#write(key, this.#unlessForeign(key, put))
+      : this.#callUnlessForeign(key, () => this.#trivet.txn({ if: [], then: [put] }));
+    return track(this.#pendingCreations, key, written);
   }
 
   /**
@@ -91,19 +86,13 @@ export class SessionKeys {
       if: [{ key, target: 'mod_revision', op: '==', number: revision }],
       then: [{ op: 'put', key, json, expires_at: expiryAfter(ttl) }],
     };
-    const renewed = this.#api
-      ? this.#touches.add(key, { op: 'txn', ...txn }, { mergeable: true, length: stringify(json).length })
-      : this.#trivet.txn(txn);
-    await this.#track(key, renewed);
-    return Boolean((await renewed)?.succeeded);
+    return (await this.#write(key, txn, 'touch')).succeeded;
   }
 
   /** @param {string} key */
-  delete(key) {
-    if (!this.#api) return this.#callUnlessForeign(key, () => this.#trivet.delete(key));
-    const deleted = this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key }));
-    this.#puts.supersede(key, deleted); // a put that is sent after the delete would bring the session back
-    return this.#track(key, deleted);
+  async delete(key) {
+    if (this.#api) await this.#write(key, this.#unlessForeign(key, { op: 'delete', key }), 'delete');
+    else await this.#callUnlessForeign(key, () => this.#trivet.delete(key));
   }
 
   /**
@@ -118,7 +107,7 @@ export class SessionKeys {
     for (;;) {
       let page;
       try {
-        [page] = await this.#send([{ op: 'range', start, end, limit }], { repeatable: true });
+        [page] = (await this.#send({ then: [{ op: 'range', start, end, limit }] }, { repeatable: true })).results;
       } catch (error) {
         if (!hasCode(error, 'too_large') || limit === 1) throw error;
         limit = Math.ceil(limit / 2);
@@ -136,70 +125,59 @@ export class SessionKeys {
     return (Object(document).trivet_prefix ?? this.#prefix) === this.#prefix;
   }
 
-  /** @type {(key: string, op: Op) => Op} */
+  /** @type {(key: string, op: Op) => Txn} */
   #unlessForeign(key, op) {
     /** @type {Compare[]} */
     const foreign = [
       { key, target: 'field', field: '/trivet_prefix', op: '>', json: '' },
       { key, target: 'field', field: '/trivet_prefix', op: '!=', json: this.#prefix },
     ];
-    return { op: 'txn', if: foreign, else: [op] };
+    return { if: foreign, else: [op] };
   }
 
   /**
    * Guards a plain call of a wrapper by reading first. IDs are random, so no other store creates the key in between.
    * The write fails if the client is closed between the two requests, so the store's calls must finish first.
-   * @type {(key: string, write: () => Promise<unknown>) => Promise<void>}
+   * @type {(key: string, write: () => Promise<unknown>) => Promise<unknown>}
    */
   #callUnlessForeign(key, write) {
     const written = this.#current(key).then((result) => (this.#owns(result?.json) ? write() : undefined));
-    return this.#track(key, written);
+    return track(this.#pendingWrites, key, written);
   }
 
   /** @type {(key: string) => Promise<OpResult | undefined>} */
   async #current(key) {
     await this.#pendingWrites.get(key);
-    return this.#reads.add(key, { op: 'get', key }, { mergeable: true });
+    const item = await this.#trivet.get(key);
+    return item && { status: 200, json: item.value, mod_revision: item.modRevision, remaining_ms: item.remaining };
   }
 
-  /** @type {(key: string, written: Promise<unknown>) => Promise<void>} */
-  async #track(key, written) {
-    const pending = Promise.allSettled([this.#pendingWrites.get(key), written]).then(() => {
-      if (this.#pendingWrites.get(key) === pending) this.#pendingWrites.delete(key);
-    });
-    this.#pendingWrites.set(key, pending);
-    await written;
+  /** @type {(key: string, txn: Txn, label?: string) => Promise<TxnResult>} */
+  #write(key, txn, label) {
+    const api = this.#api;
+    const creation = this.#pendingCreations.get(key);
+    if (!api || !creation) return track(this.#pendingWrites, key, this.#send(txn, { op: 'txn', label }));
+    // Only an urgent call can start while the client closes.
+    const deadline = now() + api.transport.config.timeout;
+    const written = creation.then(() => this.#send(txn, { urgent: true, timeout: deadline - now(), label }));
+    api.finish(written);
+    return track(this.#pendingWrites, key, written);
   }
 
-  /** @type {(gets: Op[]) => Promise<OpResult[]>} */
-  async #read(gets) {
-    if (this.#api) return this.#send(gets, { repeatable: true });
-    const keys = gets.map((get) => Object(get).key);
-    const found = keys.length === 1 ? Promise.all([this.#trivet.get(keys[0])]) : this.#trivet.getMany(keys);
-    const items = await found;
-    return items.map(
-      (item) =>
-        /** @type {OpResult} */ ({ json: item?.value, mod_revision: item?.modRevision, remaining_ms: item?.remaining }),
-    );
-  }
-
-  /** @type {(ops: Op[], options?: {repeatable?: boolean, label?: string}) => Promise<OpResult[]>} */
-  async #send(ops, { repeatable, label } = {}) {
-    if (!this.#api) return (await this.#trivet.txn({ then: ops })).results;
-    /** @type {TxnResult} */
-    const { results } = await this.#api.json('POST', '/v1/txn', {
-      query,
-      body: encodeTxn({ then: ops }),
-      repeatable,
-      label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : label,
-    });
-    return results;
+  /** @type {(txn: Txn, options: ApiOptions) => Promise<TxnResult>} */
+  async #send(txn, options) {
+    const request = { ...options, query, body: encodeTxn(txn) };
+    return this.#api?.[options.op ? 'operate' : 'json']('POST', '/v1/txn', request) ?? this.#trivet.txn(txn);
   }
 }
 
-/** @type {(key: string, op: Op) => Op} */
-function ifExists(key, op) {
-  return { op: 'txn', if: [exists(key)], then: [op] };
+/** Adds a write to those that are pending on its key. @type {<T>(pending: Map<string, Promise<unknown>>, key: string, written: Promise<T>) => Promise<T>} */
+function track(pending, key, written) {
+  const all = Promise.allSettled([pending.get(key), written]).then(() => {
+    if (pending.get(key) === all) pending.delete(key);
+  });
+  pending.set(key, all);
+  return written;
 }
 
 /** @type {(key: string) => Compare} */

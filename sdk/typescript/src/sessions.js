@@ -11,6 +11,14 @@
  * @property {boolean} [laden] Its last response may be more than small.
  * @property {NodeJS.Timeout} [ending] Ends it while it is idle and laden.
  */
+/**
+ * @typedef {object} Identity A session that is reserved for one request.
+ * @property {number} session
+ * @property {number} seq That of the request's first write. The others follow it.
+ * @property {(place: number) => string} header Returns the `Trivet-Session` of one write.
+ * @property {(error: unknown) => unknown} failed Learns from a write's error, and returns the error for its caller.
+ * @property {(responseBytes?: number) => void} release Frees the session. The size is given if the request succeeded.
+ */
 import { createHash } from 'node:crypto';
 import { parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
@@ -37,7 +45,7 @@ export const nonce = () => createHash('sha256').update(`${process.hrtime.bigint(
  * Clones of a process, such as restored VM snapshots, inherit its sessions, and the cluster replays the response to a
  * known seq whatever the request. `Trivet-Replayed` cannot reveal that, because retries and a member's own resends set it
  * too. So the lower 32 bits of a seq are a hash of the request and a nonce, and the upper bits follow the clock. A seq
- * can jump that far only together with the ack, so a session carries one write at a time.
+ * can jump that far only together with the ack, so a session carries one request at a time.
  */
 export class Sessions {
   /** The most recently used is last. The array is replaced to discard all sessions, including those in use. @type {Session[]} */
@@ -51,26 +59,45 @@ export class Sessions {
 
   /** @type {(call: Call) => Promise<Attempt>} */
   async write(call) {
-    let session;
-    while (!session) session = this.#take() ?? await this.#open(call);
-    const pool = this.#idle, sent = Date.now(), sentMonotonic = now();
-    session.step = Math.max(session.step + 1, Math.min(sent - session.opened, lastStep));
-    const seq = session.step * 2 ** 32 + nonce().update(call.method + call.path).update(call.body ?? '').digest().readUInt32LE();
-    call.headers['trivet-session'] = `${session.id};seq=${seq};ack=${seq - 1}`;
+    const identity = await this.identify(call, call.body ?? '', 1);
+    call.headers['trivet-session'] = identity.header(0);
+    let attempt;
     try {
-      const attempt = await this.#transport.send(call);
-      [session.used, session.usedMonotonic] = [sent, sentMonotonic];
-      session.laden = attempt.body.length > smallResponseBytes;
-      if (attempt.body.length > largeResponseBytes && pool.length > 0) void this.#end(session, longestCommit);
-      else this.#keep(session, pool);
-      return attempt;
+      return attempt = await this.#transport.send(call);
     } catch (error) {
-      const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown' && error.message.includes('was acknowledged');
-      session.laden ||= error instanceof TrivetError && error.outcome === 'unknown';
-      if (!overtaken && !hasCode(error, 'session_expired')) this.#keep(session, pool);
-      else if (pool === this.#idle) this.#idle = [];
-      throw overtaken ? new TrivetError({ code: 'session_expired', detail: 'a clone of this process used its session', outcome: 'unknown' }, { cause: error }) : error;
+      throw identity.failed(error);
+    } finally {
+      identity.release(attempt?.body.length);
     }
+  }
+
+  /** @type {(call: Call, content: string | Uint8Array, writes: number) => Promise<Identity>} */
+  async identify(call, content, writes) {
+    let taken;
+    while (!taken) taken = this.#take() ?? await this.#open(call);
+    const session = taken, pool = this.#idle, sent = Date.now(), sentMonotonic = now();
+    session.step = Math.max(session.step + 1, Math.min(sent - session.opened, lastStep));
+    const hash = nonce().update(call.method + call.path).update(content).digest().readUInt32LE();
+    const seq = session.step * 2 ** 32 + hash % (2 ** 32 - writes);
+    let lost = false;
+    return {
+      session: session.id, seq,
+      header: (place) => `${session.id};seq=${seq + place};ack=${seq - 1}`,
+      failed: (error) => {
+        const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown' && error.message.includes('was acknowledged');
+        session.laden ||= error instanceof TrivetError && error.outcome === 'unknown';
+        lost ||= overtaken || hasCode(error, 'session_expired');
+        if (lost && pool === this.#idle) this.#idle = [];
+        return overtaken ? new TrivetError({ code: 'session_expired', detail: 'a clone of this process used its session', outcome: 'unknown' }, { cause: error }) : error;
+      },
+      release: (bytes) => {
+        if (lost) return;
+        if (bytes === undefined) session.laden ||= writes > 1;
+        else [session.used, session.usedMonotonic, session.laden] = [sent, sentMonotonic, bytes > smallResponseBytes];
+        if ((bytes ?? 0) > largeResponseBytes && pool.length > 0) void this.#end(session, longestCommit);
+        else this.#keep(session, pool);
+      },
+    };
   }
 
   /** @type {(session: Session, pool: Session[]) => void} */

@@ -9,7 +9,9 @@ import { Bell, now, tick } from './time.js';
  * @property {string} method
  * @property {string} path With its query.
  * @property {Record<string, string>} headers
- * @property {Uint8Array} [body]
+ * @property {Uint8Array | string} [body]
+ * @property {() => Exchange} [exchange] Supplies the body of each attempt instead, at the moment when it is sent.
+ * @property {boolean} [doubt] An earlier request with its identity may have applied it.
  * @property {number} deadline
  * @property {number} [wait]
  * @property {AbortSignal} [signal]
@@ -25,6 +27,12 @@ import { Bell, now, tick } from './time.js';
  * @property {number} [failedAttempts] Once it has ended, the number of its attempts that were retried or left unanswered.
  */
 
+/**
+ * @typedef {object} Exchange One attempt of a batch.
+ * @property {string} body
+ * @property {(problem: Problem | undefined, response: Buffer) => Problem | undefined} end Returns a problem if any operation needs another attempt.
+ */
+
 /** The most open attempts of one call at a balancer. */
 const maxBalanced = 3;
 /** After this many probes have found no ready member, any member that responds will do. */
@@ -36,6 +44,18 @@ const checkEvery = 250;
 export const longestCommit = 5000;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
 const remembered = [404, 409, 412, 422, 423];
+
+/** Reports whether another attempt may succeed soon. An upgrade can take hours. @param {Problem} problem */
+export const isTransient = ({ code, retryable = false }) => code === 'internal' || (retryable && !['locked', 'https_required', 'upgrading'].includes(code));
+
+/** @type {(last: Problem, write: boolean | undefined, identified: boolean, doubt: boolean) => 'unknown' | 'not_applied'} */
+export function outcomeOf(last, write, identified, doubt) {
+  const settled = identified && remembered.includes(last.status ?? 0) && last.outcome !== 'unknown';
+  return write && doubt && !settled ? 'unknown' : 'not_applied';
+}
+
+/** @type {(last?: Problem) => Problem} */
+export const timedOut = (last) => ({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
 
 /** Sends calls to one member, and moves to another when that fails, stalls or is not ready. */
 export class Transport {
@@ -100,12 +120,12 @@ export class Transport {
     const attempts = [];
     /** @type {Set<Attempt>} */
     const open = new Set();
-    let last, failures = 0, notBefore = 0, doubt = false, over = false;
+    let last, failures = 0, notBefore = 0, doubt = call.doubt ?? false, over = false;
     let nextProbe = 0, unready = 0, answered = false;
     const report = (/** @type {Attempt} */ attempt) => (over ? attempt.problem || call.unused?.(attempt) : bell.ring());
     const error = (/** @type {Problem} */ problem) => {
-      const settled = (call.headers['trivet-session'] ?? call.headers['idempotency-key']) && remembered.includes(problem.status ?? 0) && problem.outcome !== 'unknown';
-      const outcome = call.write && !settled && (doubt || [...open].some(({ sent }) => sent)) ? 'unknown' : 'not_applied';
+      const identified = 'trivet-session' in call.headers || 'idempotency-key' in call.headers;
+      const outcome = outcomeOf(problem, call.write, identified, doubt || [...open].some(({ sent }) => sent));
       return new TrivetError({ ...problem, outcome }, signal?.aborted ? { cause: signal.reason } : undefined);
     };
     try {
@@ -132,9 +152,7 @@ export class Transport {
         const time = now(), latest = attempts.at(-1);
         if (signal?.aborted || !(time < deadline)) this.#unanswered(attempts, open, wait);
         if (signal?.aborted) throw error({ code: 'aborted', detail: 'the call was aborted' });
-        if (!(time < deadline)) {
-          throw error({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
-        }
+        if (!(time < deadline)) throw error(timedOut(last));
         if (latest) for (const each of this.#members) each.dropIfSilent(this.#patience);
         const member = (!latest || (latest.done ? time >= notBefore : answered || this.#stalled(latest, call))) && this.#choose(attempts, open);
         // Any number of connections may lead to one hung member. Probes find another, without repeating an expensive call.
@@ -192,10 +210,11 @@ export class Transport {
   }
 
   /** @type {(call: Call, attempt: Attempt, problem: Problem) => boolean} */
-  #retries(call, attempt, { code, retryable = false }) {
+  #retries(call, attempt, problem) {
+    const { code } = problem;
     if (code === 'unauthenticated') return this.config.token(true) !== attempt.token;
     if (code === 'overloaded' && call.avoidable?.()) return false;
-    return code === 'internal' || code === 'upgrading' || (retryable && code !== 'locked' && code !== 'https_required');
+    return isTransient(problem);
   }
 
   /** Reports whether a member has stopped serving calls. @param {Member} member */

@@ -130,7 +130,7 @@ export class Worker {
   /** @type {(delivery: Delivery, how: object) => Promise<unknown>} */
   #release({ id, receipt }, how) {
     const signal = this.#ending.signal.aborted ? undefined : this.#ending.signal;
-    return this.api.send('POST', `${this.path}/jobs/${segment(id)}/nack`, { body: { receipt, ...how }, signal, timeout: signal ? Infinity : exitTime });
+    return this.api.operate('POST', `${this.path}/jobs/${segment(id)}/nack`, { op: 'nack', subject: this.queue, id, body: { receipt, ...how }, signal, timeout: signal ? Infinity : exitTime });
   }
 
   /** @type {(delivery: Delivery, since: number) => void} */
@@ -175,8 +175,8 @@ export class Worker {
       acknowledging = true;
       try {
         /** @type {TxnResult} */
-        const result = await this.api.json('POST', '/v1/txn', {
-          query: { values: 'json' }, body: { then: [...ops.map(encodeTxn), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
+        const result = await this.api.operate('POST', '/v1/txn', {
+          op: 'txn', query: { values: 'json' }, body: { then: [...ops.map(encodeTxn), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
         });
         ended = true;
         return { ...result, results: result.results.slice(0, -1) };

@@ -163,7 +163,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
         await sleep(ids[0] === 'lost' ? 1100 : 100); // late enough to be renewed before its start
         return response({ jobs: ids.splice(0, 1).map((id) => ({ id, receipt: id, attempt: 1, group: 'a' })) });
       },
-      json: async () => ({ results: [] }),
+      operate: (method, path) => api.send(method, path).then(() => ({ results: [] })),
     };
     await new Worker(api, 'q', async ({ id }) => {
       if (id === 'first') await until(() => events.length > 0);

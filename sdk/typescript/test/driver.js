@@ -8,6 +8,7 @@ const trivet = new Trivet({ timeout: 60_000 });
 const state = { mirror: {}, changes: [], snapshots: 0, runs: {}, updates: 0, failures: [] };
 const finish = new AbortController();
 let lock, held;
+const describe = (error) => ({ code: error.code, outcome: error.outcome, message: String(error) });
 
 async function follow(prefix) {
   for await (const update of trivet.watch({ prefix })) {
@@ -29,8 +30,10 @@ async function handle(name, job) {
 
 const commands = {
   async get({ key, timeout_ms: timeout }) { if (!await trivet.get(key, { timeout })) throw new Error(`${key} is missing`); },
-  put: ({ key, value, timeout_ms: timeout }) => trivet.put(key, value, { timeout }),
-  add: ({ key, timeout_ms: timeout, cancel_ms: cancel }) => trivet.add(key, 1, { timeout, signal: cancel && AbortSignal.timeout(cancel) }),
+  put: ({ key, value, timeout_ms: timeout, options }) => trivet.put(key, value, { timeout, ...options }),
+  add: ({ key, timeout_ms: timeout, cancel_ms: cancel, options }) => trivet.add(key, 1, { timeout, signal: cancel && AbortSignal.timeout(cancel), ...options }),
+  together: async ({ calls }) => ({ errors: await Promise.all(calls.map((call) => commands[call.op](call).then(() => null, describe))) }),
+  bytes: ({ key }) => trivet.getBytes(key),
   touch: ({ key }) => trivet.touch(key),
   update({ key, value: nested }) {
     return trivet.update(key, async (n = 0) => {
@@ -68,9 +71,9 @@ createInterface(process.stdin).on('close', () => process.exit()).on('line', asyn
   if (command.deadline_ms) command.timeout_ms = command.deadline_ms - Date.now();
   try {
     const result = await commands[command.op](command);
-    if (command.op === 'state') response.state = result;
+    if (command.op === 'state' || command.op === 'together') response.state = result;
   } catch (error) {
-    response.error = { code: error.code, outcome: error.outcome, message: String(error) };
+    response.error = describe(error);
   }
   console.log(JSON.stringify(response));
 });

@@ -185,7 +185,7 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
           [undefined, 4],
           [0, 5],
         ],
-        ['txn'],
+        Array(6).fill('get'),
       ],
     );
   });

@@ -275,7 +275,7 @@ test('a suspect excludes others for a limited time, unless its attempt is the la
         await sleep(0);
         return { body: JSON.stringify({ jobs: jobs.splice(0) }) };
       },
-      json: async () => ({ results: [] }),
+      operate: async () => ({ results: [] }),
     };
     await new Worker(api, 'q', () => once(stop.signal, 'abort'), { concurrency: 2, signal: stop.signal }).run();
     assert.equal(skips, expected);

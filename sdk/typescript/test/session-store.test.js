@@ -143,12 +143,13 @@ describe('the session store', { timeout: 120_000 }, () => {
   });
 
   test('sends concurrent writes in one request, in which the last of a session wins', async (t) => {
-    const { store, calls } = open(t);
+    const { store } = open(t);
+    const sent = t.mock.method(Transport.prototype, 'send').mock;
     await Promise.all(['a', 'b'].map((id) => store.set(id, { ...ann })));
     const ids = ['a', 'b', 'a'];
     const loaded = await Promise.all(ids.map((id) => store.get(id)));
     await Promise.all(ids.map((id, n) => store.set(id, Object.assign(loaded[n], { n }))));
-    assert.equal(calls.length, 3);
+    assert.equal(sent.calls.filter((call) => call.arguments[0].path !== '/v1/sessions').length, 3);
     assert.deepEqual([(await store.get('a')).n, (await store.get('b')).n], [2, 1]);
   });
 
@@ -210,7 +211,7 @@ describe('the session store', { timeout: 120_000 }, () => {
   });
 
   test('calls the methods of a wrapper, a proxy or a mock of the client', async (t) => {
-    const names = ['txn', 'get', 'getMany', 'delete'];
+    const names = ['txn', 'get', 'delete'];
     const wrappers = [
       (methods) => methods,
       (methods) => new Proxy(trivet, { get: (target, name) => methods[name] ?? target[name].bind(target) }),

@@ -1,0 +1,295 @@
+"""Concurrent calls share requests, and each behaves as it would alone. These tests need trivet in the PATH."""
+
+import asyncio
+import contextlib
+import dataclasses
+import http.client
+import json
+import math
+import random
+import re
+import threading
+import time
+import unittest
+import uuid
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+from trivet import AsyncClient, CallInfo, Client, Item, TrivetError
+from trivet._gate import SLOTS, Gate, Ticket
+from trivet._runtime import THREADS
+from trivet.testing import start_server
+
+Reply = tuple[int, dict[str, str], bytes]
+Forward = Callable[..., Reply]
+DEFERRAL = {
+    "status": 429,
+    "problem": {"status": 429, "code": "overloaded", "retryable": True, "outcome": "not_applied"},
+}
+
+
+def defer(batch: dict[str, Any], forward: Forward, deferred: Callable[[dict[str, Any]], bool]) -> Reply:
+    """Forwards a batch, but defers the operations that the predicate selects."""
+    choices = [deferred(op) for op in batch["ops"]]
+    kept = [op for op, chosen in zip(batch["ops"], choices, strict=True) if not chosen]
+    status, headers, body = forward(json.dumps(batch | {"ops": kept}).encode())
+    if status != 200:
+        return status, headers, body
+    results = iter(json.loads(body)["results"])
+    return 200, {}, json.dumps({"results": [DEFERRAL if chosen else next(results) for chosen in choices]}).encode()
+
+
+def generate(r: random.Random, key: str, item: Item | None, lock: object) -> tuple[str, list[Any], dict[str, Any]]:
+    """Returns a call on a key of its own: the method, its arguments and its options."""
+    value = r.choice([None, {}, "", 'é"\n', [1.5], {"n": 2}, b"\xff", b"", "x" * 50_000])
+    guard = r.choice([{}, {}, {}, {"guard": lock}, {"guard": SimpleNamespace(name="held", token=2**40)}])
+    revision = item.mod_revision if item else 0
+    condition = guard | r.choice([{}, {}, {"if_revision": revision}, {"if_revision": 1}])
+    exists = {"key": key, "target": "version", "op": ">", "number": 0}
+    bad_key = r.choice(["", key * 200])
+    valid = [
+        ("get", [key + r.choice(["", "", "\udcff"])], {}),
+        ("get_many", [[key, f"{key}/missing"]], {}),
+        ("put", [key, value], condition | r.choice([{}, {"ttl": 600}])),
+        ("patch", [key, r.choice([{}, {"m": 1}])], condition),
+        ("delete", [key], condition),
+        ("add", [key, r.choice([1, -9])], guard | r.choice([{}, {"min": 0}, {"idempotency_key": key}])),
+        ("txn", [], guard | {"if_": [exists], "then": [{"op": "add", "key": key, "delta": 1}]}),
+        ("txn", [], r.choice([{}, {"then": [{"op": "get", "key": key}]}])),
+        ("enqueue", [key, value], guard),
+        ("update", [key, lambda old: len(str(old))], {}),
+        ("query_page", [r.choice(["numbers", "missing"])], {"equal": [r.choice([1, 2])]}),
+        ("add", [key], {"timeout": 0}),
+    ]
+    invalid = [
+        ("put", [key, 1], {"ttl": 0}),
+        ("put", [key, bytes(2**20 + 1)], {}),
+        ("get", [bad_key], {}),
+        ("put", [bad_key, 1], {}),
+        ("add", [key], r.choice([{"max": math.nan}, {"max": "99"}, {"guard": "pool/0=1"}, {"guard": "x"}])),
+        ("txn", [], {"then": [{"op": "misspelled", "key": key}]}),
+    ]
+    return r.choice(valid if r.randrange(40) else invalid)
+
+
+def masked(value: Any) -> object:
+    """Leaves out what differs between runs."""
+    if isinstance(value, TrivetError):
+        return value.code
+    if dataclasses.is_dataclass(value):
+        value = vars(value)
+    if isinstance(value, dict):
+        return {k: masked(v) for k, v in value.items() if not re.search("revision|remaining|^key|lease", k)}
+    return [masked(each) for each in value] if isinstance(value, list) else value
+
+
+class BatchTest(unittest.IsolatedAsyncioTestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.server = start_server()
+        cls.addClassCleanup(cls.server.stop)
+        cls.direct = Client(cls.server.endpoint, token="", timeout=60)
+        cls.addClassCleanup(cls.direct.close)
+        cls.lock = cls.direct.lock("held", ttl=600)
+        cls.addClassCleanup(cls.lock.release)
+        cls.direct.create_index("numbers", prefix="indexed/", fields=[{"field": "/n", "type": "decimal"}])
+        cls.direct.put("indexed/1", {"n": 1})
+
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.key = str(uuid.uuid4())
+
+    def proxy(self, on_batch: Callable[[dict[str, Any], Forward], Reply | None]) -> str:
+        """The function gets each batch, and returns the response, or None to drop the connection."""
+        member = self.server.endpoint.removeprefix("http://")
+
+        class Handler(BaseHTTPRequestHandler):
+            protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+
+            def serve(self) -> None:
+                sent = self.rfile.read(int(self.headers.get("content-length", 0)))
+
+                def forward(body: bytes = sent) -> Reply:
+                    with contextlib.closing(http.client.HTTPConnection(member)) as connection:
+                        headers = {name: value for name, value in self.headers.items() if name != "content-length"}
+                        with contextlib.suppress(OSError):  # a member refuses a large body without reading it
+                            connection.request(self.command, self.path, body, headers)
+                        response = connection.getresponse()
+                        own = {name: value for name, value in response.getheaders() if name.startswith("Trivet")}
+                        return response.status, own, response.read()
+
+                reply = on_batch(json.loads(sent), forward) if self.path.startswith("/v1/batch") else forward()
+                self.close_connection = not reply
+                if reply:
+                    self.send_response_only(reply[0])
+                    for name, value in (*reply[1].items(), ("Content-Length", str(len(reply[2])))):
+                        self.send_header(name, value)
+                    self.end_headers()
+                    self.wfile.write(reply[2])
+
+            do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = serve
+
+        class Server(ThreadingHTTPServer):
+            request_queue_size = 256
+
+            def handle_error(self, *_: object) -> None:
+                """Clients close connections at any time."""
+
+        proxy = Server(("127.0.0.1", 0), Handler)
+        threading.Thread(target=proxy.serve_forever, args=[0.01], daemon=True).start()
+        self.addCleanup(proxy.server_close)
+        self.addCleanup(proxy.shutdown)
+        return f"http://127.0.0.1:{proxy.server_port}"
+
+    def client(self, on_batch: Callable[[dict[str, Any], Forward], Reply | None], **options: Any) -> AsyncClient:
+        client = AsyncClient(self.proxy(on_batch), token="", timeout=60, **options)
+        self.addAsyncCleanup(client.close)
+        return client
+
+    async def run_calls(self, seed: int, start: Callable[..., Awaitable[object]], together: bool) -> list[object]:
+        """Returns what each call of a seed has returned and stored."""
+        r, prefix, direct = random.Random(seed), uuid.uuid4(), self.direct
+        keys = [f"{prefix}-{i}" for i in range(120)]
+        for key in keys:
+            if initial := r.choice([None, 5, 5, {"n": 1}]):
+                direct.put(key, initial, ttl=r.choice([None, 600]))
+        calls = [generate(r, key, item, self.lock) for key, item in zip(keys, direct.get_many(keys), strict=True)]
+        results: list[object] = []
+        for group in [calls] if together else [[call] for call in calls]:
+            results += await asyncio.gather(*(start(*call) for call in group), return_exceptions=True)
+        states: list[object] = []
+        for key, (method, *_), result, item in zip(keys, calls, results, direct.get_many(keys), strict=True):
+            jobs = method == "enqueue" and len(list(direct.list(f"queues/{key}/")))
+            result = type(result) if method == "enqueue" else masked(result)
+            states.append((method, result, masked(item), bool(item and item.remaining), jobs))
+        return states
+
+    async def test_generated_calls_end_together_as_they_do_alone_despite_faults(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply | None:
+            sizes.append(len(batch["ops"]))
+            fault = r.randrange(seed) if len(sizes) < 8 else 0
+            if fault == 2:
+                return defer(batch, forward, lambda _: r.randrange(3) == 0)
+            reply = forward()
+            return {0: reply, 1: None, 3: (200, {}, b"not JSON")}[fault]
+
+        def on(client: Any) -> Callable[..., Awaitable[object]]:
+            if isinstance(client, AsyncClient):
+                return lambda method, arguments, options: getattr(client, method)(*arguments, **options)
+            return lambda method, arguments, options: asyncio.wrap_future(
+                threads.submit(getattr(client, method), *arguments, **options)
+            )
+
+        with ThreadPoolExecutor(40) as threads:
+            for seed in range(1, 5):
+                r, alone = random.Random(seed), await self.run_calls(seed, on(self.direct), False)
+                # Threads share a batch only while all slots are taken.
+                with Client(self.proxy(on_batch), token="", timeout=60) as blocking:
+                    for client, slots in ((self.client(on_batch), SLOTS), (blocking, 2)):
+                        sizes: list[int] = []
+                        with mock.patch("trivet._gate.SLOTS", slots):
+                            together = await self.run_calls(seed, on(client), True)
+                        for i, states in enumerate(zip(together, alone, strict=True)):
+                            self.assertEqual(*states, f"call {i} of seed {seed}")
+                        self.assertGreater(max(sizes), 1)
+
+    async def test_a_call_that_is_deferred_canceled_or_out_of_time_leaves_the_others_alone(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            sizes.append(len(batch["ops"]))
+            return defer(batch, forward, lambda op: op["key"] != key and sizes[-1] > 1)
+
+        key, sizes, reports = self.key, list[int](), list[CallInfo]()
+        client = self.client(on_batch, on_call=reports.append)
+        await client.put(key, 0)
+        calls = [client.add(f"{key}/canceled"), client.add(key), client.add(f"{key}/expired", timeout=2)]
+        canceled, quick, expired, patient = map(asyncio.create_task, [*calls, client.add(f"{key}/patient")])
+        self.assertEqual((await quick).value, 1)
+        canceled.cancel()
+        with self.assertRaisesRegex(TrivetError, "^unavailable.*the last error was overloaded"):
+            await expired
+        self.assertEqual((await patient).value, 1)
+        self.assertEqual(self.direct.get_many([f"{key}/canceled", f"{key}/expired"]), [None, None])
+        self.assertEqual((sizes[0], sizes[-1], reports[-1].failed_attempts > 0), (4, 1, True))
+        reported = [(call.op, call.error and call.error.code) for call in reports]
+        self.assertEqual(reported[1:], [("add", None), ("add", "aborted"), ("add", "unavailable"), ("add", None)])
+
+    async def test_a_caller_that_is_canceled_at_any_step_leaves_the_others_alone_and_no_slot_taken(self) -> None:
+        client = self.client(lambda _, forward: forward())
+        for steps in range(10):
+            for victims in (slice(1), slice(1, 3), slice(3)):
+                calls = [asyncio.create_task(client.add(f"{self.key}/{steps}")) for _ in range(3)]
+                for _ in range(steps):
+                    await asyncio.sleep(0)
+                for call in calls[victims]:
+                    call.cancel()
+                for result in await asyncio.gather(*calls, return_exceptions=True):
+                    self.assertNotIsInstance(result, Exception)
+        await client.close()
+        self.assertEqual((client._api.process.writes.current()._inside, client._api.process.pending), ({}, set()))
+
+    async def test_a_write_that_times_out_after_its_batch_was_sent_has_an_unknown_outcome(self) -> None:
+        over = threading.Event()
+        client = self.client(lambda _, forward: forward() if over.wait(60) else None)
+        await client.put(self.key, 0)
+        short, patient = map(asyncio.create_task, [client.add(self.key, timeout=2), client.add(self.key)])
+        with self.assertRaisesRegex(TrivetError, "^unavailable.*may have been applied"):
+            await short
+        over.set()
+        await patient
+
+    async def test_the_writes_of_a_batch_fail_if_its_session_has_expired_and_later_ones_get_another(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            if first.acquire(blocking=False):
+                self.direct.request("DELETE", f"/v1/sessions/{batch['session']}", repeatable=True)
+                ended.set()
+            ended.wait(60)
+            return forward()
+
+        first, ended, client = threading.Lock(), threading.Event(), self.client(on_batch)
+        errors = await asyncio.gather(client.add(self.key), client.add(self.key), return_exceptions=True)
+        self.assertEqual([(error.code, error.outcome) for error in errors], [("session_expired", "unknown")] * 2)
+        await asyncio.gather(client.add(self.key), client.add(self.key))
+        self.assertEqual(self.direct.get(self.key).value, 2)
+
+    async def test_queries_go_alone_after_a_member_has_not_known_their_operation(self) -> None:
+        problem = {"code": "bad_request", "outcome": "not_applied", "detail": 'ops[0]: unknown field "index"'}
+        refuse = mock.Mock(return_value=(400, {}, json.dumps(problem).encode()))
+        client = self.client(refuse)
+        for _ in range(2):
+            pages = await asyncio.gather(*(client.query_page("numbers", equal=[n]) for n in (1, 2)))
+            self.assertEqual(([len(page.items) for page in pages], refuse.call_count), ([1, 0], 1))
+
+    async def test_batches_shrink_for_large_values_and_a_slow_cluster_and_grow_again(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            sizes.append(len(batch["ops"]))
+            return forward()
+
+        async def burst(key: str) -> int:
+            sizes.clear()
+            await asyncio.gather(*(client.get(key) for _ in range(32)))
+            return max(sizes, default=1)
+
+        sizes, client = list[int](), self.client(on_batch)
+        self.direct.put("large", "x" * 100_000)
+        for key, delay in (("large", 0), ("missing", 1)):
+            while await burst("missing") < 32:
+                pass
+            with mock.patch("trivet._batcher.monotonic", lambda d=delay: time.monotonic() + d * len(sizes)):
+                await burst(key)
+            self.assertLessEqual(await burst(key), 16, key)
+
+
+class StallTest(unittest.TestCase):
+    def test_the_queue_serves_its_oldest_calls_although_busy_callers_keep_it_full(self) -> None:
+        gate, tickets, now = Gate(THREADS), [Ticket(0, 1000) for _ in range(SLOTS + 100)], 0
+        with mock.patch("trivet._gate.monotonic", lambda: now), mock.patch("trivet._gate.LONGEST_TURN", math.inf):
+            for ticket in tickets:
+                gate.enter(ticket)
+            for now in range(550, 850):
+                gate.enter(Ticket(now, 1000))
+                gate.leave(next(iter(gate._inside)))
+        self.assertTrue(all(ticket.admitted for ticket in tickets[SLOTS:]))

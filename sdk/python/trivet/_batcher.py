@@ -1,0 +1,149 @@
+"""Gathers concurrent calls into batches."""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Awaitable, Callable
+from time import monotonic
+from typing import Any
+
+from ._attempt import Call
+from ._batch import Batch, Entry
+from ._errors import TrivetError
+from ._gate import Gate, Ticket
+from ._http import Response
+from ._runtime import TICK, Runtime
+
+MAX_CALLS = 32  # larger batches save little, and the member would idle while the client prepares the next
+MAX_BYTES = 128 * 1024  # keeps a request within the usual body limit of proxies
+RESPONSE_BYTES = 256 * 1024  # batches shrink until their responses have about this size
+LONGEST_BATCH = 0.75  # they also shrink if one takes longer than this, or than a third of its callers' time
+UNSUPPORTED_FOR = 60.0  # how long calls go alone after a member has not known their operation
+_UNSUPPORTED = re.compile('unknown (op "query"|field "index")')
+
+Send = Callable[[Call, float], Awaitable[Response]]
+
+
+class Batcher:
+    """Batches one kind of call: those of one turn of an event loop, and those that arrive while the batch waits for a slot.
+
+    No call waits for another to arrive, and one that stays alone uses its own route, which is cheaper. A batch has its own task or
+    thread, because it outlives a caller that is canceled.
+    """
+
+    def __init__(self, runtime: Runtime[Any], decode: Callable[[bytes], Any], send: Send, pending: set[object]) -> None:
+        self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
+        self._open: dict[Gate, _Sender] = {}
+        self._limit, self._unsupported_until = MAX_CALLS, 0.0
+
+    def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
+        """Adapts the size of batches to a request that has ended.
+
+        A slow cluster gets fewer calls at once, or they would all time out in flight.
+        """
+        size = sum(map(len, response.chunks)) if response else 0
+        slow = monotonic() - sent > min((deadline - sent) / 3, LONGEST_BATCH)
+        fitting = calls // 2 if slow else RESPONSE_BYTES * calls // (size + 1)
+        self._limit = max(min(fitting, self._limit + 1, MAX_CALLS), 1)
+
+    def gathers(self, gate: Gate, now: float) -> bool:
+        """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
+        return self._limit > 1 and now >= self._unsupported_until and (self._runtime.has_turns or not gate.has_room())
+
+    async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
+        """Returns the call's result, or None if it must be sent alone."""
+        ticket, sender = entry.ticket, self._open.get(gate)
+        # In an overload the newest calls go first, so they must not join an old batch.
+        if sender and (
+            sender.batch.places >= self._limit
+            or sender.batch.bytes + len(entry.operation) > MAX_BYTES
+            or ticket.began - sender.batch.began > TICK
+        ):
+            sender = None
+        bell = None
+        try:
+            if sender:
+                entry.bell = bell = self._runtime.bell(ticket.timeout)
+            if not (sender and sender.batch.join(entry)):
+                sender = _Sender(self, gate, Batch(ticket.began, self._decode))
+                sender.batch.join(entry)
+                self._open[gate] = sender
+                try:
+                    await self._runtime.end_turn()
+                    if gate.has_room() and sender.batch.dissolve_if_single():
+                        return None
+                    entry.bell = bell = bell or self._runtime.bell(ticket.left())
+                except GeneratorExit:  # the garbage collector is ending the calls of a closed loop
+                    sender.batch.disband()
+                    raise
+                finally:
+                    sender.start()
+            assert bell
+            await bell.wait()
+        except asyncio.CancelledError:
+            if sender and sender.ticket.bell:
+                gate.canceled(ticket)
+            raise
+        finally:
+            if sender and sender.batch.give_up(entry):
+                with contextlib.suppress(RuntimeError):  # its loop is closed
+                    sender.cancel()
+            if bell:
+                bell.close()
+        if entry.problem:
+            raise TrivetError(entry.problem)
+        return entry.result
+
+
+class _Sender:
+    """Sends one batch, which takes one slot."""
+
+    def __init__(self, batcher: Batcher, gate: Gate, batch: Batch) -> None:
+        self._batcher, self._gate, self.batch = batcher, gate, batch
+        self.ticket = Ticket(batch.began, 0)
+        self.cancel: Callable[[], object] = lambda: None
+
+    def start(self) -> None:
+        with contextlib.suppress(RuntimeError):  # without a thread, the calls go alone
+            if self.batch.entries:
+                self.cancel = self._batcher._runtime.spawn(self._run, self._end)
+                return
+        self._close()
+
+    async def _run(self) -> None:
+        batcher, batch, ticket = self._batcher, self.batch, self.ticket
+        ticket.timeout = batch.deadline() - ticket.began
+        if bell := self._gate.enter(ticket):
+            await bell.wait()
+        if (bell and not ticket.admitted) or not (entries := batch.admit()):
+            return
+        first = entries[0].call
+        headers = {"content-type": "application/json"} | {
+            name: value for name, value in first.headers.items() if name == "traceparent"
+        }
+        call = Call(
+            "POST", "/v1/batch?values=json", headers, entries[0].operation, write=first.write, lasting=first.lasting
+        )
+        call.batch, call.stop, call.tick = batch, batch.stopped, self._gate.admit
+        if call.lasting:
+            batcher._pending.add(ticket)
+        response, sent, deadline = None, monotonic(), batch.deadline()
+        try:
+            response = await batcher._send(call, deadline)
+        except TrivetError as error:  # the calls meet it again on their own, if it concerns them
+            if error.code == "session_expired":
+                batch.disband(error.problem)
+            elif error.code == "bad_request" and _UNSUPPORTED.search(str(error)):
+                batcher._unsupported_until = monotonic() + UNSUPPORTED_FOR
+        finally:
+            batcher.learn(len(entries), response, sent, deadline)
+
+    def _end(self) -> None:
+        self._batcher._pending.discard(self.ticket)
+        self._gate.leave(self.ticket)
+        self._close()
+
+    def _close(self) -> None:
+        if self._batcher._open.get(self._gate) is self:
+            self._batcher._open.pop(self._gate, None)
+        self.batch.disband()

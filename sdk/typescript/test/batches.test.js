@@ -1,0 +1,252 @@
+// Concurrent calls share requests, and each behaves as it would alone. These tests need trivet in the PATH.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { buffer } from 'node:stream/consumers';
+import { after, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { Gate } from '../src/gate.js';
+import { Trivet } from '../src/index.js';
+import { startServer } from '../src/testing.js';
+
+const timeout = 60_000;
+const server = await startServer();
+const direct = new Trivet({ endpoints: server.endpoint, timeout });
+after(() => direct.close().then(server.stop));
+
+/** Returns a generator of whole numbers below a bound. @param {number} seed */
+const generator = (seed) => (bound) => (seed = (seed * 48_271) % 2_147_483_647) % bound;
+
+/**
+ * Returns a client behind a proxy. The function gets the document of each batch, and a function that forwards it or a
+ * replacement. It returns the response, or nothing to drop the connection.
+ */
+async function proxied(t, onBatch, options) {
+  const proxy = createServer(async (request, response) => {
+    const { method, url } = request;
+    const sent = await buffer(request);
+    const forward = async (body = sent) => {
+      const headers = Object.entries(request.headers).filter(([name]) => name !== 'content-length');
+      const reply = await fetch(server.endpoint + url, { method, headers, body: body.length ? body : undefined });
+      return { status: reply.status, headers: Object.fromEntries(reply.headers), body: await reply.text() };
+    };
+    const reply = await (url.startsWith('/v1/batch') ? onBatch(JSON.parse(sent), forward) : forward()).catch(() => {});
+    if (reply) response.writeHead(reply.status ?? 200, reply.headers).end(reply.body);
+    else response.destroy();
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  const client = new Trivet({ endpoints: `http://127.0.0.1:${proxy.address().port}`, timeout, ...options });
+  t.after(() => client.close().then(() => proxy.close().closeAllConnections()));
+  return client;
+}
+
+const deferral = { status: 429, problem: { status: 429, code: 'overloaded', retryable: true, outcome: 'not_applied' } };
+
+/** Forwards a batch, but defers the operations that the predicate selects. */
+async function defer({ ops, ...session }, forward, deferred) {
+  const kept = ops.filter((op) => !deferred(op));
+  const reply = await forward(JSON.stringify({ ...session, ops: kept }));
+  if (reply.status !== 200) return reply;
+  const { results } = JSON.parse(reply.body);
+  return { body: JSON.stringify({ results: ops.map((op) => (kept.includes(op) ? results.shift() : deferral)) }) };
+}
+
+const lock = await direct.lock('held', { ttl: 600_000 });
+const pick = (random, ...choices) => choices[random(choices.length)];
+const value = (random) =>
+  pick(random, null, {}, '', 'é"\n', [1.5], { n: 2 }, Buffer.of(255), Buffer.of(), 'x'.repeat(50_000));
+const guard = (random) => pick(random, {}, {}, {}, { guard: lock }, { guard: { name: 'held', token: 2 ** 40 } });
+const condition = (random, item) => pick(random, {}, {}, { ifRevision: item?.modRevision ?? 0 }, { ifRevision: 1 });
+
+/** Each makes a call on a key of its own, whose item is given. */
+const valid = [
+  (c, key) => c.get(key),
+  (c, key) => c.getMany([key, `${key}/missing`]),
+  (c, key, r, item) => c.put(key, value(r), { ...guard(r), ...condition(r, item), ...pick(r, {}, { ttl: 600_000 }) }),
+  (c, key, r, item) => c.patch(key, pick(r, {}, { m: 1 }), { ...guard(r), ...condition(r, item) }),
+  (c, key, r, item) => c.delete(key, { ...guard(r), ...condition(r, item) }),
+  (c, key, r) =>
+    c.add(key, pick(r, 1, -9), { ...guard(r), ...pick(r, {}, { min: 0 }, { idempotencyKey: randomUUID() }) }),
+  (c, key, r) =>
+    c.txn({ if: [{ key, target: 'version', op: '>', number: 0 }], then: [{ op: 'add', key, delta: 1 }] }, guard(r)),
+  (c, key, r) => c.txn(pick(r, {}, { then: [{ op: 'get', key }] })),
+  (c, key, r) => c.enqueue(key, value(r), guard(r)),
+  (c, key) => c.update(key, (old) => [old ?? 0].flat().length),
+  (c, key, r) => c.queryPage(pick(r, 'numbers', 'missing'), { equal: [pick(r, 1, 2)] }),
+  (c, key) => c.add(key, 1, { signal: AbortSignal.abort() }),
+];
+const invalid = [
+  (c, key) => c.put(key, 1, { ttl: 0 }),
+  (c, key) => c.put(key, Buffer.alloc(2 ** 20 + 1)),
+  (c, key, r) => c.get(pick(r, '', key.repeat(200))),
+  (c, key, r) => c.put(pick(r, '', key.repeat(200)), 1),
+  (c, key, r) =>
+    c.add(key, 1, pick(r, { max: NaN }, { max: 1.5 }, { max: '99' }, { guard: 'pool/0=1' }, { guard: 'x' })),
+  (c, key) => c.txn({ then: [{ op: 'misspelled', key }] }),
+];
+await direct.createIndex('numbers', { prefix: 'indexed/', fields: [{ field: '/n', type: 'decimal' }] });
+await direct.put('indexed/1', { n: 1 });
+
+/** Makes the calls of a seed, and returns what each has returned and stored, without what differs between runs. */
+async function run(client, seed, together) {
+  const random = generator(seed);
+  const prefix = randomUUID();
+  const calls = [];
+  for (let i = 0; i < 120; i++) {
+    const key = `${prefix}-${i}`;
+    const initial = pick(random, undefined, 5, 5, { n: 1 });
+    const call = pick(random, ...(random(40) ? valid : invalid));
+    const own = generator(random(1e9) + 1);
+    if (initial) await direct.put(key, initial, pick(random, {}, { ttl: 600_000 }));
+    const item = await direct.get(key);
+    calls.push({ key, start: () => call(client, key, own, item).catch(({ code, outcome }) => ({ code, outcome })) });
+  }
+  const results = [];
+  for (const { start } of calls) results.push(together ? start() : await start());
+  const varying = /revision|^id$/i;
+  const masked = (name, field) => (varying.test(name) ? typeof field : /^remaining/.test(name) ? undefined : field);
+  return Promise.all(
+    calls.map(async ({ key }, i) => {
+      const result = await results[i];
+      const item = await direct.get(key);
+      const { ready } = await direct.request('GET', `/v1/queues/${key}`).catch(() => ({}));
+      const state = { result, item, expires: Boolean(item?.remaining), ready };
+      return JSON.parse(JSON.stringify(state, masked).replaceAll(prefix, ''));
+    }),
+  );
+}
+
+test('generated calls end together as they do alone, although responses are lost and operations deferred', async (t) => {
+  for (let seed = 1; seed <= 4; seed++) {
+    const random = generator(seed);
+    const faults = [
+      (_, forward) => forward(),
+      (_, forward) => forward().then(() => {}),
+      (batch, forward) => defer(batch, forward, () => random(3) === 0),
+      (_, forward) => forward().then(() => ({ body: 'not JSON' })),
+    ];
+    let batches = 0;
+    const client = await proxied(t, (...batch) => faults[batches++ < 8 ? random(seed) : 0](...batch));
+    // Without faults, a frozen clock prevents rival attempts, so that every outcome is known.
+    t.mock.restoreAll();
+    if (seed === 1) t.mock.method(performance, 'now', () => 0);
+    const [alone, together] = [await run(direct, seed, false), await run(client, seed, true)];
+    for (const [i, state] of together.entries()) {
+      // A refusal that the cluster does not remember leaves a lost attempt in doubt.
+      if (seed > 1 && state.result?.outcome === 'unknown') state.result.outcome = alone[i].result?.outcome;
+      assert.deepEqual(state, alone[i], `call ${i} of seed ${seed}`);
+    }
+    assert.ok(batches > 0);
+  }
+});
+
+test('a call that is deferred, aborted or out of time leaves the others of its batch alone', async (t) => {
+  const [key, stop, reports, sizes] = [randomUUID(), new AbortController(), [], []];
+  let open = false;
+  const onBatch = (batch, forward) => {
+    sizes.push(batch.ops.length);
+    return defer(batch, forward, (op) => op.key !== key && !open);
+  };
+  const client = await proxied(t, onBatch, { onCall: (call) => reports.push(call) });
+  await client.put(key, 0);
+  const [quick, aborted, expired, patient] = [
+    client.add(key),
+    client.add(`${key}/aborted`, 1, { signal: stop.signal }),
+    client.add(`${key}/expired`, 1, { timeout: 2000 }),
+    client.add(`${key}/patient`),
+  ].map((call) => call.catch((error) => error));
+  assert.equal((await quick).value, 1);
+  stop.abort();
+  assert.deepEqual([(await aborted).code, (await expired).code], ['aborted', 'unavailable']);
+  assert.match((await expired).message, /the last error was overloaded/);
+  for (const seen = sizes.length; sizes.length === seen;) await direct.get(key);
+  open = true;
+  assert.equal((await patient).value, 1);
+  assert.deepEqual(await direct.getMany([`${key}/aborted`, `${key}/expired`]), [undefined, undefined]);
+  assert.deepEqual([sizes[0], sizes.at(-1), reports.at(-1).failedAttempts > 0], [4, 1, true]);
+  const reported = reports.map(({ op, error }) => `${op} ${error?.code}`).sort();
+  assert.deepEqual(reported, ['add aborted', 'add unavailable', 'add undefined', 'add undefined', 'put undefined']);
+});
+
+test('a write that is aborted after its batch was sent has an unknown outcome', async (t) => {
+  const [key, stop] = [randomUUID(), new AbortController()];
+  const client = await proxied(t, async (_, forward) => {
+    stop.abort();
+    await aborted;
+    return forward();
+  });
+  const aborted = client.add(key, 1, { signal: stop.signal }).catch((error) => error);
+  await client.add(key);
+  assert.deepEqual([(await aborted).code, (await aborted).outcome], ['aborted', 'unknown']);
+});
+
+test('the writes of a batch fail if its session has expired, and later ones get another', async (t) => {
+  let expired;
+  const client = await proxied(t, async ({ session }, forward) => {
+    await (expired ??= direct.request('DELETE', `/v1/sessions/${session}`, { repeatable: true }));
+    return forward();
+  });
+  const key = randomUUID();
+  const refusal = { code: 'session_expired', outcome: 'unknown' };
+  await Promise.all([1, 2].map(() => assert.rejects(client.add(key), refusal)));
+  await Promise.all([client.add(key), client.add(key)]);
+  assert.equal((await direct.get(key)).value, 2);
+});
+
+test('queries go alone after a member has not known their operation', async (t) => {
+  let batches = 0;
+  const detail = 'ops[0]: unknown field "index"';
+  const body = JSON.stringify({ code: 'bad_request', status: 400, outcome: 'not_applied', detail });
+  const client = await proxied(t, async () => {
+    batches++;
+    return { status: 400, body };
+  });
+  for (let round = 0; round < 2; round++) {
+    const pages = await Promise.all([1, 2].map((n) => client.queryPage('numbers', { equal: [n] })));
+    assert.deepEqual([pages[0].items.length, pages[1].items.length, batches], [1, 0, 1]);
+  }
+});
+
+test('batches shrink for large values and a slow cluster, and grow again', async (t) => {
+  const clock = performance.now.bind(performance);
+  let [delay, skipped, largest] = [0, 0, 0];
+  t.mock.method(performance, 'now', () => clock() + skipped);
+  const onBatch = ({ ops }, forward) => {
+    [largest, skipped] = [Math.max(largest, ops.length), skipped + delay];
+    return forward();
+  };
+  const client = await proxied(t, onBatch, { timeout: 600_000 });
+  const burst = async (key) => {
+    largest = 0;
+    await Promise.all(Array.from({ length: 32 }, () => client.get(key)));
+    await setImmediate(); // a batch ends just after its calls
+    return largest;
+  };
+  await direct.put('large', 'x'.repeat(100_000));
+  for (const [key, ms] of [
+    ['large', 0],
+    ['missing', 1000],
+  ]) {
+    while ((await burst('missing')) < 32);
+    delay = ms;
+    await burst(key);
+    assert.ok((await burst(key)) <= 16, key);
+    delay = 0;
+  }
+});
+
+test('after a stall, the queue serves its oldest calls although busy callers keep it full', async (t) => {
+  let time = 0;
+  t.mock.method(performance, 'now', () => time);
+  const gate = new Gate(0);
+  let served = 0;
+  for (let i = 0; i < 100; i++) gate.enter(1000).then(() => served++, assert.fail);
+  for (time = 550; time < 850; time++) {
+    gate.enter(1000).catch(() => {});
+    gate.leave();
+  }
+  gate.close();
+  await Promise.resolve();
+  assert.equal(served, 100);
+});
