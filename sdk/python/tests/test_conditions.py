@@ -28,7 +28,7 @@ def refuse(values: list[object], names: str) -> dict[str, list[object]]:
 
 
 REFUSED = {
-    **refuse(ABSENT_OR_EMPTY, "if if_revision if_match if_none_match min max unique"),
+    **refuse(ABSENT_OR_EMPTY, "if if_revision if_match if_none_match min max unique unchanged"),
     **refuse([*ABSENT_OR_EMPTY, []], "guard"),
     # An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
     **refuse(ABSENT, "prefix prefix64 equal in"),
@@ -45,12 +45,12 @@ EXCEPTIONS = {
     "It shapes the result": "reverse count keys_only count_only sort order prev",
     "A missing flag is off, which is the narrower choice": "all dead refund repeatable evictable replace check",
     "The service's caller may send no key, and the client's own retries are still applied once": "idempotency_key seq",
-    "It says how to store a write, not whether to apply it": """ttl expires_at keep_ttl keep_lease lease delay run_at
+    "It says how to store a write, not whether to apply it": """ttl expires_at keep_ttl keep_value keep_lease lease delay run_at
         group error owner""",
     "It has a safe default": """timeout stop wait strict concurrency max_attempts visibility job_timeout grace backoff
         max_backoff ordered""",
     "It is required, so the client or the member refuses the request without it": """op key key64 value value64 json
-        delta field fields queue id receipt""",
+        delta field fields queue index id receipt""",
     "Without it, the request does less": "then else add",
     "Its own fields are checked": "query headers body",
 }

@@ -1,6 +1,6 @@
 """The Trivet client: failover, exactly-once writes, watches, locks and job workers. Durations are seconds or a `timedelta`."""
 
-from ._client import AsyncClient, Client
+from ._client import AsyncClient, AsyncTx, Client, Tx
 from ._errors import PermanentError, TrivetError
 from ._hooks import CallInfo
 from ._job import AsyncJob, Job
@@ -13,6 +13,7 @@ __all__ = [
     "AsyncClient",
     "AsyncJob",
     "AsyncLock",
+    "AsyncTx",
     "AsyncWatch",
     "CallInfo",
     "Change",
@@ -27,6 +28,7 @@ __all__ = [
     "PermanentError",
     "Snapshot",
     "TrivetError",
+    "Tx",
     "TxnResult",
     "Watch",
     "Written",

@@ -3,7 +3,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from inspect import iscoroutinefunction
 from typing import Any
 
-from ._calls import BaseClient, Calls
+from ._calls import BaseClient, BaseTx, Calls, Reader
 from ._job import AsyncJob, Job
 from ._lock import Acquisition, AsyncLock, Lock, PendingLock
 from ._pages import of_index, of_prefix
@@ -14,7 +14,46 @@ from ._watch import AsyncWatch, Watch
 from ._worker import Worker
 
 
-class Client(BaseClient):
+class _Queries(Reader):
+    query_page = blocking(Calls.query_page)
+
+    def list(
+        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+    ) -> Iterator[Item]:
+        """Iterates over the keys with a prefix, in byte order. Each page reads the current state."""
+        return iter(of_prefix(self, prefix, after, reverse, limit, timeout))
+
+    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
+        """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
+        return iter(of_index(self, index, after, limit, query))
+
+
+class _AsyncQueries(Reader):
+    def list(
+        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+    ) -> AsyncIterator[Item]:
+        """Like `Client.list`."""
+        return aiter(of_prefix(self, prefix, after, reverse, limit, timeout))
+
+    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
+        """Like `Client.query`."""
+        return aiter(of_index(self, index, after, limit, query))
+
+
+class Tx(BaseTx, _Queries):
+    """The second argument of an update's function.
+
+    The update commits only if the pages that were read through it are unchanged, and otherwise calls the function again.
+    """
+
+
+class AsyncTx(BaseTx, _AsyncQueries):
+    """The `Tx` of an `AsyncClient`."""
+
+    query_page = Calls.query_page
+
+
+class Client(BaseClient, _Queries):
     """A client of a Trivet cluster. Threads may share it, and it survives a fork.
 
     Reads are linearizable, and each write is applied at most once. Settings that are left out come from the environment variables
@@ -28,6 +67,7 @@ class Client(BaseClient):
     """
 
     _runtime = THREADS
+    _tx_type = Tx
 
     get = blocking(Calls.get)
     get_many = blocking(Calls.get_many)
@@ -42,20 +82,9 @@ class Client(BaseClient):
     touch = blocking(Calls.touch)
     txn = blocking(Calls.txn)
     create_index = blocking(Calls.create_index)
-    query_page = blocking(Calls.query_page)
     enqueue = blocking(Calls.enqueue)
     request = blocking(Calls.request)
     close = blocking(Calls.close)
-
-    def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
-    ) -> Iterator[Item]:
-        """Iterates over the keys with a prefix, in byte order. Each page reads the current state."""
-        return iter(of_prefix(self, prefix, after, reverse, limit, timeout))
-
-    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
-        """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
-        return iter(of_index(self, index, after, limit, query))
 
     def watch(self, *, key: str | None = None, prefix: str | None = None, after: int | None = None) -> Watch:
         """Yields a snapshot, and then every change once and in order, through any outage.
@@ -115,21 +144,12 @@ class Client(BaseClient):
         self.close()
 
 
-class AsyncClient(Calls):
+class AsyncClient(Calls, _AsyncQueries):
     """A `Client` for asyncio. It can be created before the event loop, and used in several. A canceled write may still be applied."""
 
     _runtime = TASKS
+    _tx_type = AsyncTx
     aclose = Calls.close
-
-    def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
-    ) -> AsyncIterator[Item]:
-        """Like `Client.list`."""
-        return aiter(of_prefix(self, prefix, after, reverse, limit, timeout))
-
-    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
-        """Like `Client.query`."""
-        return aiter(of_index(self, index, after, limit, query))
 
     def watch(self, *, key: str | None = None, prefix: str | None = None, after: int | None = None) -> AsyncWatch:
         """Like `Client.watch`."""

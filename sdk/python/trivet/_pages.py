@@ -1,10 +1,10 @@
 """The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, cast
+from typing import Any
 
 from ._api import Parameters
-from ._calls import BaseClient, Calls
+from ._calls import Calls, Reader
 from ._runtime import run
 from ._values import Duration, Item, item_of
 
@@ -33,22 +33,23 @@ class Pages:
                 yield item
 
 
-def of_prefix(client: BaseClient, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None) -> Pages:
+def of_prefix(client: Reader, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None) -> Pages:
     if prefix is None:
         raise TypeError('the prefix is None: to list every key, pass ""')
 
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
-        page = await client._api.json("GET", "/v1/kv", query, timeout=timeout)
+        check = {"check": client._checks is not None or None}
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, timeout=timeout))
         items = [item_of(raw) for raw in page["items"]]
         return items, items[-1].key if page.get("next") else None
 
     return Pages(fetch, after, limit)
 
 
-def of_index(client: BaseClient, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
+def of_index(client: Reader, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
     async def fetch(after: str | None, size: int) -> Fetched:
-        page = await Calls.query_page(cast(Calls, client), index, limit=size, after=after, **query)
+        page = await Calls.query_page(client, index, limit=size, after=after, **query)
         query["offset"] = None
         return page.items, page.next
 

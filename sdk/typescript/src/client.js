@@ -8,16 +8,15 @@ import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
 import { lock, withLock } from './lock.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
+import { list, matches, queryPage } from './pages.js';
 import { now, pause } from './time.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
-const pageSize = 1000;
 const storeMethods = /** @type {const} */ (['get', 'txn', 'delete']);
 const maxTxnOps = 512;
 const values = 'json';
-const queryOptions = ['equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
 const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
 /** @type {<T>(raw: t.RawItem & Pick<t.OpResult, 'remaining_ms'>) => t.Item<T>} */
 const timedItemOf = (raw) => Object.assign(/** @type {t.Item<never>} */ (itemOf(raw)), timeLeft(raw.remaining_ms));
@@ -109,9 +108,10 @@ export class Trivet {
   /**
    * Replaces a key's value with what the function returns for it, and returns that. The function gets undefined for a
    * missing key, and runs again after a concurrent write. The key keeps its TTL, and unchanged numbers keep their digits.
+   * Through `tx`, the function can make the update depend on queries, and add operations to its commit.
    * @template [T=unknown]
    * @param {string} key
-   * @param {(value: T | undefined) => T | Promise<T>} change
+   * @param {(value: T | undefined, tx: t.Tx) => T | Promise<T>} change
    * @param {t.UpdateOptions} [options]
    * @returns {Promise<T>}
    */
@@ -123,7 +123,7 @@ export class Trivet {
    * Is `update` for up to 512 keys, which change together or not at all. The function gets their values in order, and returns as many.
    * @template [T=unknown]
    * @param {readonly string[]} keys
-   * @param {(values: (T | undefined)[]) => T[] | Promise<T[]>} change
+   * @param {(values: (T | undefined)[], tx: t.Tx) => T[] | Promise<T[]>} change
    * @param {t.UpdateOptions} [options]
    * @returns {Promise<T[]>}
    */
@@ -219,18 +219,8 @@ export class Trivet {
    * @param {t.ListOptions} [options]
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
-  async *list(prefix, options = {}) {
-    if (prefix === undefined || prefix === null) throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
-    const shared = common(options, 'limit', 'after', 'reverse');
-    for (let { limit = Infinity, after } = withoutNulls(options), after64; limit > 0;) {
-      /** @type {t.RequestOptions['query']} */
-      const query = { prefix, after, after64, values, reverse: options.reverse || undefined, limit: Math.min(limit, pageSize) };
-      /** @type {{items: t.RawItem[], next?: string}} */
-      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...shared, query });
-      for (const raw of items) yield itemOf(raw);
-      if (!next) return;
-      [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
-    }
+  list(prefix, options = {}) {
+    return list(this.#api, prefix, options);
   }
 
   /**
@@ -260,12 +250,7 @@ export class Trivet {
    * @returns {Promise<t.Page<T>>}
    */
   async queryPage(index, query = {}) {
-    common(query, ...queryOptions, 'offset', 'count');
-    const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
-    const body = { start_after: startAfter, end_at: endAt, ...rest };
-    /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
-    const page = await this.#api.operate('POST', `/v1/indexes/${segment(index)}/query`, { op: 'query', subject: index, timeout, signal, query: { values }, body, repeatable: true });
-    return { ...page, items: page.items.map((raw) => itemOf(raw)) };
+    return queryPage(this.#api, index, query);
   }
 
   /**
@@ -275,15 +260,8 @@ export class Trivet {
    * @param {t.Query} [query]
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
-  async *query(index, query = {}) {
-    common(query, ...queryOptions);
-    for (let { limit = Infinity, after } = withoutNulls(query); limit > 0;) {
-      /** @type {t.Page<T>} */
-      const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });
-      yield* items;
-      if (!next) return;
-      [limit, after] = [limit - items.length, next];
-    }
+  query(index, query = {}) {
+    return matches((page) => this.queryPage(index, page), query);
   }
 
   /**
@@ -333,8 +311,8 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique };
-    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, 'delay', 'runAt', 'group', 'unique') });
+    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique, replace: options.replace || undefined };
+    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, 'delay', 'runAt', 'group', 'unique', 'replace') });
   }
 
   /**

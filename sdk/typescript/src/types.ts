@@ -1,4 +1,5 @@
 // The package's types. Durations are in milliseconds, except in the bodies of `request`, where they are strings such as "30s".
+import type { Trivet } from './client.js';
 import type { TrivetError } from './errors.js';
 
 export * from './index.js';
@@ -69,6 +70,14 @@ export interface UpdateOptions extends WriteOptions {
   /** Applies if the update creates the key. */
   ttl?: number;
 }
+/**
+ * The second argument of an update's function. The update commits only if the pages that were read through it are
+ * unchanged, and otherwise calls the function again.
+ */
+export interface Tx extends Pick<Trivet, 'list' | 'query' | 'queryPage'> {
+  /** Push further operations of the commit here, such as an enqueue. */
+  readonly ops: Op[];
+}
 /** Identifies a request for `updateOnce`. Its record is the key `prefix + key`. */
 export interface Once {
   /** It must not be empty. */
@@ -89,10 +98,17 @@ export interface OnceOutcome<T = unknown, R = unknown> {
   ops?: Op[];
 }
 export type OnceChange<T = unknown, R = unknown> =
-  (values: (T | undefined)[]) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
+  (values: (T | undefined)[], tx: Tx) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
 export interface AddOptions extends IdempotentOptions { min?: Integer; max?: Integer; ttl?: number }
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
-export interface EnqueueOptions extends IdempotentOptions { delay?: number; runAt?: Date; group?: string; unique?: string }
+export interface EnqueueOptions extends IdempotentOptions {
+  delay?: number;
+  runAt?: Date;
+  group?: string;
+  unique?: string;
+  /** Replaces the job with this `unique` key that has not started, instead of merging with it. */
+  replace?: boolean;
+}
 export interface RequestOptions extends WriteOptions {
   query?: Record<string, string | Integer | boolean | undefined>;
   headers?: Record<string, string>;
@@ -120,7 +136,7 @@ export interface Item<T = unknown> {
 }
 export interface Written { revision: number; version: number }
 export interface Counter<N extends Integer = Integer> { value: N; revision: number; remaining?: number }
-export interface Enqueued { id: string; revision: number; merged?: boolean }
+export interface Enqueued { id: string; revision: number; merged?: boolean; replaced?: boolean }
 
 export type Scalar = string | Integer | boolean | Date;
 export interface IndexSpec {
@@ -156,7 +172,7 @@ export interface RawItem extends Payload {
 type Duration = number | string;
 type Key = { key: string } | { key64: string };
 type Range = { prefix: string } | { start: string; end?: string };
-export type Compare = (Key | { prefix: string }) & Payload & {
+export type Compare = { unchanged: string } | (Key | { prefix: string }) & Payload & {
   target: 'value' | 'version' | 'create_revision' | 'mod_revision' | 'lease' | 'field' | 'time';
   op: '==' | '!=' | '<' | '<=' | '>' | '>=' | 'is_null' | 'is_not_null';
   number?: number;
@@ -164,20 +180,23 @@ export type Compare = (Key | { prefix: string }) & Payload & {
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: Duration } & Key)
   | ({ op: 'touch'; ttl?: Duration } & Key)
   | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
-  | ({ op: 'enqueue'; queue: string; delay?: Duration; run_at?: Date | string; group?: string; unique?: string } & Payload)
+  | ({ op: 'enqueue'; queue: string; delay?: Duration; run_at?: Date | string; group?: string; unique?: string; replace?: boolean } & Payload)
   | { op: 'ack' | 'extend'; queue: string; id: string; receipt: string }
   | { op: 'nack'; queue: string; id: string; receipt: string; delay?: Duration; error?: string; dead?: boolean; refund?: boolean }
   | { op: 'retry' | 'delete_job'; queue: string; id: string }
+  | { op: 'delete_job'; queue: string; unique: string }
   | ({ op: 'range'; limit?: number; all?: boolean; keys_only?: boolean; count_only?: boolean; sort?: string; order?: 'asc' | 'desc'; revision?: number } & Range)
   | ({ op: 'txn' } & Txn);
 export interface Txn { if?: Compare[]; then?: Op[]; else?: Op[] }
 export interface OpResult extends Partial<Omit<RawItem, 'value'>> {
-  status: number; remaining_ms?: number; value?: string | Integer; created?: boolean; deleted?: number; sums?: Integer[]; id?: string; merged?: boolean;
+  status: number; remaining_ms?: number; value?: string | Integer; created?: boolean; sums?: Integer[]; id?: string; merged?: boolean; replaced?: boolean;
+  /** The number of keys, or for `delete_job` whether there was a job to delete. */
+  deleted?: number | boolean; running?: boolean;
   item?: RawItem; items?: RawItem[]; prev?: RawItem | RawItem[]; count?: number; more?: boolean; succeeded?: boolean; results?: OpResult[];
 }
 export interface TxnResult { succeeded: boolean; revision: number; results: OpResult[] }

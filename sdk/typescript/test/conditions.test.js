@@ -21,7 +21,7 @@ const absentOrEmpty = [...absent, ''];
 const refuse = (values, names) => Object.fromEntries(names.split(' ').map((name) => [name, values]));
 
 const refused = {
-  ...refuse(absentOrEmpty, 'if ifRevision if_match if_none_match min max unique'),
+  ...refuse(absentOrEmpty, 'if ifRevision if_match if_none_match min max unique unchanged'),
   ...refuse([...absentOrEmpty, []], 'guard'),
   // An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
   ...refuse(absent, 'prefix prefix64 equal in'),
@@ -39,12 +39,12 @@ const exceptions = {
   'It shapes the result': 'reverse count keys_only count_only sort order prev',
   'A missing flag is off, which is the narrower choice': 'all dead refund repeatable evictable replace check',
   "The service's caller may send no key, and the client's own retries are still applied once": 'idempotencyKey seq',
-  'It says how to store a write, not whether to apply it': `ttl expiresAt expires_at keepTtl keep_lease lease delay runAt
+  'It says how to store a write, not whether to apply it': `ttl expiresAt expires_at keepTtl keep_value keep_lease lease delay runAt
     run_at group error owner`,
   'It has a safe default': `timeout signal wait strict onError concurrency maxAttempts visibility jobTimeout grace
     backoff maxBackoff ordered`,
   'It is required, so the client or the member refuses the request without it':
-    'op key key64 value value64 json delta field fields queue id receipt',
+    'op key key64 value value64 json delta field fields queue index id receipt',
   'Without it, the request does less': 'then else add',
   'Its own fields are checked': 'query headers body',
 };
