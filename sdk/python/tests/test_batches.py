@@ -204,7 +204,6 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
 
         key, sizes, reports = self.key, list[int](), list[CallInfo]()
         client = self.client(on_batch, on_call=reports.append)
-        await client.put(key, 0)
         calls = [client.add(f"{key}/canceled"), client.add(key), client.add(f"{key}/expired", timeout=2)]
         canceled, quick, expired, patient = map(asyncio.create_task, [*calls, client.add(f"{key}/patient")])
         self.assertEqual((await quick).value, 1)
@@ -215,7 +214,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(self.direct.get_many([f"{key}/canceled", f"{key}/expired"]), [None, None])
         self.assertEqual((sizes[0], sizes[-1], reports[-1].failed_attempts > 0), (4, 1, True))
         reported = [(call.op, call.error and call.error.code) for call in reports]
-        self.assertEqual(reported[1:], [("add", None), ("add", "aborted"), ("add", "unavailable"), ("add", None)])
+        self.assertEqual(reported, [("add", None), ("add", "aborted"), ("add", "unavailable"), ("add", None)])
 
     async def test_a_caller_that_is_canceled_at_any_step_leaves_the_others_alone_and_no_slot_taken(self) -> None:
         client = self.client(lambda _, forward: forward())
@@ -234,7 +233,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
     async def test_a_write_that_times_out_after_its_batch_was_sent_has_an_unknown_outcome(self) -> None:
         over = threading.Event()
         client = self.client(lambda _, forward: forward() if over.wait(60) else None)
-        await client.put(self.key, 0)
+        await asyncio.gather(client.touch(self.key), client.get(self.key))  # opens a session and a connection
         short, patient = map(asyncio.create_task, [client.add(self.key, timeout=2), client.add(self.key)])
         with self.assertRaisesRegex(TrivetError, "^unavailable.*may have been applied"):
             await short
@@ -276,7 +275,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         sizes, client = list[int](), self.client(on_batch)
         self.direct.put("large", "x" * 100_000)
         for key, delay in (("large", 0), ("missing", 1)):
-            while await burst("missing") < 32:
+            while await burst("missing") < 31:  # the first call may go alone
                 pass
             with mock.patch("trivet._batcher.monotonic", lambda d=delay: time.monotonic() + d * len(sizes)):
                 await burst(key)

@@ -146,7 +146,8 @@ class Api:
 
         def leave(canceled: bool = False) -> None:
             process.pending.discard(ticket)
-            gate.leave(ticket, canceled)
+            if ticket.entered:
+                gate.leave(ticket, canceled)
 
         try:
             try:

@@ -35,6 +35,7 @@ class Batcher:
         self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
         self._open: dict[Gate, _Sender] = {}
         self._limit, self._unsupported_until = MAX_CALLS, 0.0
+        self._crowded = True  # whether the last call that looked for others found any; a lone caller saves that turn
 
     def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
         """Adapts the size of batches to a request that has ended.
@@ -48,7 +49,8 @@ class Batcher:
 
     def gathers(self, gate: Gate, now: float) -> bool:
         """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
-        return self._limit > 1 and now >= self._unsupported_until and (self._runtime.has_turns or not gate.has_room())
+        likely = (self._crowded or not gate.is_idle()) if self._runtime.has_turns else not gate.has_room()
+        return likely and self._limit > 1 and now >= self._unsupported_until
 
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
         """Returns the call's result, or None if it must be sent alone."""
@@ -70,6 +72,7 @@ class Batcher:
                 self._open[gate] = sender
                 try:
                     await self._runtime.end_turn()
+                    self._crowded = sender.batch.places > 1
                     if gate.has_room() and sender.batch.dissolve_if_single():
                         return None
                     entry.bell = bell = bell or self._runtime.bell(ticket.left())

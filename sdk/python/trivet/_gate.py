@@ -20,6 +20,7 @@ class Ticket:
     began: float
     timeout: float
     bell: Bell | None = None
+    entered: bool = False
     admitted: bool = False
     overtaken: int = 0  # by newer calls, while it was the oldest
 
@@ -50,11 +51,15 @@ class Gate:
         self._in_order = 0  # how many more calls are admitted in order, however late the oldest is
         self._canceled_age, self._canceled_until = math.inf, -math.inf  # of the last canceled call, and how long that counts
 
+    def is_idle(self) -> bool:
+        return not self._inside
+
     def has_room(self) -> bool:
         return len(self._inside) < SLOTS and not self._waiting
 
     def enter(self, ticket: Ticket) -> Bell | None:
         """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
+        ticket.entered = True
         with self._mutex:
             if self.has_room():
                 self._inside[ticket] = ticket.began

@@ -60,7 +60,11 @@ class BaseJob(Generic[E]):
 
     async def _release(self, **how: object) -> None:
         ending, body = self._source.ending, present(receipt=self._receipt, **how)
-        timeout, stop = (EXIT_TIME, None) if ending.is_set() else (math.inf, ending.is_set)
+        timeout, earliest = EXIT_TIME if ending.is_set() else math.inf, monotonic() + EXIT_TIME
+
+        def stop() -> bool:  # an event loop that ends cancels the job and the worker in any order
+            return ending.is_set() and monotonic() > earliest
+
         try:
             operation = ("nack", {"queue": self._source.queue, "id": self.id})
             await self._source.api.json("POST", f"{self._path}/nack", None, body, operation=operation, timeout=timeout, stop=stop)

@@ -5,7 +5,6 @@ the calling thread. Functions of the standard library are looked up at each use,
 """
 
 import asyncio
-import contextlib
 import functools
 import inspect
 import select
@@ -190,8 +189,10 @@ class _TaskBell:
         alarm.futures.add(self._rung)
 
     def ring(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the garbage collector is ending the calls of a closed loop
+        try:
             _wake(self._rung)
+        except RuntimeError:  # the garbage collector is ending the calls of a closed loop
+            return
 
     def wait(self) -> Awaitable[None]:
         return self._rung

@@ -1,6 +1,7 @@
 """Results, and the encoding of keys and durations."""
 
 import math
+import re
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from ._conditions import require_nested_values
 BINARY = (bytes, bytearray, memoryview)
 Duration = float | timedelta
 Objects = Sequence[Mapping[str, object]]
+_is_plain = re.compile("[-/.0-9A-Z_a-z~]*").fullmatch  # quote is several times slower
 
 
 @dataclass(frozen=True)
@@ -140,7 +142,9 @@ def escape(text: str) -> str:
     """Escapes a path segment or a parameter, so that no proxy resolves its dots."""
     if not isinstance(text, str):
         raise TypeError(f"a key or name must be a str, not {type(text).__name__}")
-    return text.replace(".", "%2E") if text in (".", "..") else quote(text, safe="", errors="surrogateescape")
+    if text in (".", ".."):
+        return text.replace(".", "%2E")
+    return text.replace("/", "%2F") if _is_plain(text) else quote(text, safe="", errors="surrogateescape")
 
 
 def escape_path(path: str) -> str:
