@@ -83,7 +83,7 @@ func (r *search) sendCommands(ctx context.Context) {
 	r.openLoop(ctx, g.rnd, 250*time.Millisecond, func(n *Node) {
 		all := g.all()
 		next := func() *trivetpb.Command { return oneOf(g.rnd, all...) }
-		commands := slices.DeleteFunc([]*trivetpb.Command{next(), next(), next(), next()}, func(c *trivetpb.Command) bool {
+		commands := slices.DeleteFunc([]*trivetpb.Command{next(), next(), next(), next(), g.cacheCommand()}, func(c *trivetpb.Command) bool {
 			level, _ := store.LevelOf(c)
 			return level > n.store.Level()
 		})
@@ -126,15 +126,12 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 	ttl, hash := uint64(1000+g.rnd.Intn(8000)), sha256.Sum256([]byte(g.rnd.noise(8)))
 	lease, lock, session, member, token := cmp.Or(g.lease, noLease), max(g.lock, 1), max(g.session, 1), max(g.member, 1), max(g.token, 1)
 	put := wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, Value: document})
-	cached := fmt.Appendf(nil, `{"pad":"%*s"}`, 300+g.rnd.Intn(500), "") // a few of these exceed the quota of doc/
 	ops := []proto.Message{
 		put.GetPut(),
 		&trivetpb.PutOp{Key: key, Value: document, TtlMs: ttl},
 		&trivetpb.PutOp{Key: key, Value: document, Lease: lease},
 		&trivetpb.PutOp{Key: key, Value: document, ExpiresAtMs: uint64(time.Now().UnixMilli()) + ttl},
 		&trivetpb.PutOp{Key: key, Value: document, Evictable: true},
-		&trivetpb.PutOp{Key: key, Value: cached, TtlMs: ttl, Evictable: true},
-		&trivetpb.PutOp{Key: key, Value: cached, Evictable: true},
 		&trivetpb.DeleteOp{Key: key},
 		&trivetpb.DeleteOp{Range: docs},
 		&trivetpb.AddOp{Key: name, Delta: 1},
@@ -190,6 +187,17 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		commands = append(commands, wrapIn(new(trivetpb.Command), m))
 	}
 	return commands
+}
+
+// cacheCommand keeps a small cache full, and resizes it, so that both writes and background work evict keys.
+func (g *commandSource) cacheCommand() *trivetpb.Command {
+	if g.rnd.Intn(5) == 0 {
+		return wrapIn(new(trivetpb.Command), &trivetpb.QuotaSet{Prefix: []byte("cache/"), LimitBytes: oneOf[uint64](g.rnd, 500, 1500)})
+	}
+	put := &trivetpb.PutOp{
+		Key: fmt.Append(nil, "cache/", g.rnd.Intn(32)), Value: make([]byte, g.rnd.Intn(300)), TtlMs: oneOf[uint64](g.rnd, 0, 5000), Evictable: true,
+	}
+	return wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), put))
 }
 
 // wrapIn sets the field of outer that has the type of inner.
