@@ -13,6 +13,7 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
+	"trivet/store"
 )
 
 // GET /v1/activity shows recent load without a monitoring system. Each member keeps ten minutes of two-second
@@ -70,16 +71,16 @@ func (a *activity) countBatch(reads int, p *trivetpb.Problem) {
 
 // totals is a snapshot of the cumulative counters.
 type totals struct {
-	reads, writes, errors uint64
-	readTimes, writeTimes [17]uint64
+	reads, writes, errors, evictions uint64
+	readTimes, writeTimes            [17]uint64
 }
 
-func (a *activity) totals(s *raftnode.Stats) (t totals) {
+func (a *activity) totals(s *raftnode.Stats, data *store.Store) (t totals) {
 	t.reads = a.batched.Load()
 	for _, n := range s.Reads {
 		t.reads += n
 	}
-	t.writes, t.errors = s.ProposalsCommitted, a.errors.Load()
+	t.writes, t.errors, t.evictions = s.ProposalsCommitted, a.errors.Load(), data.WorkStats().Evictions
 	for i := range t.readTimes {
 		t.readTimes[i], t.writeTimes[i] = a.reads[i].Load(), a.writes[i].Load()
 	}
@@ -89,8 +90,9 @@ func (a *activity) totals(s *raftnode.Stats) (t totals) {
 // recordActivity takes a sample at the end of each step, until the server stops.
 func (s *Server) recordActivity() {
 	stats := s.node.Stats()
-	before := s.activity.totals(&stats)
+	before := s.activity.totals(&stats, s.node.Store())
 	var peers peerWatch
+	replayEnd := stats.LastIndex // the log up to here was written before this member started
 	for {
 		now := time.Now()
 		end := now.Truncate(activityStep).Add(activityStep)
@@ -105,9 +107,13 @@ func (s *Server) recordActivity() {
 		if time.Since(end) > activityStep {
 			continue // the process was paused, and does not know what held at the end of the step
 		}
+		replaying := stats.AppliedIndex < replayEnd
 		stats = s.node.Stats()
-		after := s.activity.totals(&stats)
+		after := s.activity.totals(&stats, s.node.Store())
 		sample := sampleOf(end, &before, &after, &stats, s.node.Store().Revision())
+		if replaying {
+			sample.Evictions = 0
+		}
 		sample.Heard, sample.Silent = heard, silent
 		sample.AcceptsConnections = s.sampleConnLimit()
 		s.activity.add(sample)
@@ -121,6 +127,7 @@ func sampleOf(end time.Time, before, after *totals, stats *raftnode.Stats, revis
 		Time: uint64(end.UnixMilli()), Revision: revision, Leads: stats.Leading, Term: stats.Term,
 		Leader: stats.Leader, Leaderless: !stats.HasLeader, HandedOver: stats.HandedOver,
 		Reads: after.reads - before.reads, Writes: after.writes - before.writes, Errors: after.errors - before.errors,
+		Evictions: after.evictions - before.evictions,
 	}
 	for i := range after.readTimes {
 		sample.ReadTimes = append(sample.ReadTimes, after.readTimes[i]-before.readTimes[i])

@@ -24,10 +24,10 @@ func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{
 		"n1": {
 			{Time: 2000, Reads: 2, Writes: 4, ReadTimes: buckets(2, 100), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 7, Heard: []string{"n3"}},
-			{Time: 4000, Reads: 4, ReadTimes: buckets(2, 99), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 8, Silent: []string{"n3"}},
+			{Time: 4000, Reads: 4, Evictions: 8, ReadTimes: buckets(2, 99), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 8, Silent: []string{"n3"}},
 		},
 		"n2": {
-			{Time: 4000, Reads: 6, Errors: 2, ReadTimes: buckets(9, 1), WriteTimes: buckets(0, 0), Revision: 7, Heard: []string{"n1"}},
+			{Time: 4000, Reads: 6, Errors: 2, Evictions: 100, ReadTimes: buckets(9, 1), WriteTimes: buckets(0, 0), Revision: 7, Heard: []string{"n1"}},
 			{Time: 6000, Leads: true, Term: 4, Silent: []string{"n1"}, Heard: []string{"n3"}},
 			{Time: 8000, Reads: 999, Leads: true, Term: 4, Heard: []string{"n1", "n3"}},
 		},
@@ -47,6 +47,7 @@ func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	require.Equal(t, []any{1.0, 5.0, 0.0}, rates(doc.All.Reads), "a second")
 	require.Equal(t, []any{2.0, 0.0, 0.0}, rates(doc.All.Writes))
 	require.Equal(t, []any{0.0, 1.0, 0.0}, rates(doc.All.Errors))
+	require.Equal(t, []any{0.0, 4.0, 0.0}, rates(doc.All.Evictions), "n2 is catching up")
 	require.Equal(t, []any{nil, 3.0, 0.0}, rates(doc.Nodes["n2"].Reads))
 	require.Equal(t, []any{0.75, 0.75, nil}, rates(doc.All.ReadP50), "in the middle of its bucket, in milliseconds")
 	require.Equal(t, []any{1.0, 1.0, nil}, rates(doc.All.ReadP99))

@@ -23,14 +23,15 @@ type activityDocument struct {
 
 // activitySeries holds rates per second and latencies in milliseconds.
 type activitySeries struct {
-	Reads    []*float64 `json:"reads"`
-	Writes   []*float64 `json:"writes"`
-	Errors   []*float64 `json:"errors"`
-	ReadP50  []*float64 `json:"read_p50"`
-	ReadP99  []*float64 `json:"read_p99"`
-	WriteP50 []*float64 `json:"write_p50"`
-	WriteP99 []*float64 `json:"write_p99"`
-	Revision []*uint64  `json:"revision"`
+	Reads     []*float64 `json:"reads"`
+	Writes    []*float64 `json:"writes"`
+	Errors    []*float64 `json:"errors"`
+	Evictions []*float64 `json:"evictions"`
+	ReadP50   []*float64 `json:"read_p50"`
+	ReadP99   []*float64 `json:"read_p99"`
+	WriteP50  []*float64 `json:"write_p50"`
+	WriteP99  []*float64 `json:"write_p99"`
+	Revision  []*uint64  `json:"revision"`
 }
 
 // storedNow is the current usage on the responding member.
@@ -68,7 +69,7 @@ func sumUp(members map[string][]*trivetpb.ActivitySample, since, settled uint64)
 	doc.T = append(doc.T, all[begin:]...)
 	ids := slices.Sorted(maps.Keys(members))
 	none := []*float64{} // encodes as [], not null
-	doc.All = activitySeries{none, none, none, none, none, none, none, []*uint64{}}
+	doc.All = activitySeries{none, none, none, none, none, none, none, none, []*uint64{}}
 	for _, t := range doc.T {
 		doc.All.add(times[t])
 	}
@@ -111,5 +112,18 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 	a.Reads, a.Writes, a.Errors = append(a.Reads, perSecond(sum.Reads)), append(a.Writes, perSecond(sum.Writes)), append(a.Errors, perSecond(sum.Errors))
 	a.ReadP50, a.ReadP99 = append(a.ReadP50, quantile(.5, readTimes)), append(a.ReadP99, quantile(.99, readTimes))
 	a.WriteP50, a.WriteP99 = append(a.WriteP50, quantile(.5, writeTimes)), append(a.WriteP99, quantile(.99, writeTimes))
-	a.Revision = append(a.Revision, &sum.Revision)
+	a.Revision, a.Evictions = append(a.Revision, &sum.Revision), append(a.Evictions, perSecond(evictionsIn(samples)))
+}
+
+// evictionsIn returns the evictions of one step. Every member counts the same ones, but a member that catches up
+// counts them late, so the leader's count is used if it is known, and otherwise the lowest.
+func evictionsIn(samples stepSamples) uint64 {
+	var counts []uint64
+	for _, s := range samples {
+		if s.Leads {
+			return s.Evictions
+		}
+		counts = append(counts, s.Evictions)
+	}
+	return slices.Min(counts)
 }

@@ -11506,7 +11506,9 @@ type ActivitySample struct {
 	Leader     string `protobuf:"bytes,13,opt,name=leader,proto3" json:"leader,omitempty"`
 	Leaderless bool   `protobuf:"varint,14,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	// handed_over is true if the member leads because its predecessor transferred the leadership to it.
-	HandedOver    bool `protobuf:"varint,15,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
+	HandedOver bool `protobuf:"varint,15,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
+	// evictions counts the evicted keys of the entries that the member applied.
+	Evictions     uint64 `protobuf:"varint,16,opt,name=evictions,proto3" json:"evictions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11644,6 +11646,13 @@ func (x *ActivitySample) GetHandedOver() bool {
 		return x.HandedOver
 	}
 	return false
+}
+
+func (x *ActivitySample) GetEvictions() uint64 {
+	if x != nil {
+		return x.Evictions
+	}
+	return 0
 }
 
 type MemberReply struct {
@@ -13552,7 +13561,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bactivity\x18\x02 \x01(\bR\bactivity\x12%\n" +
 	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\x12\x1b\n" +
 	"\ttest_disk\x18\x04 \x01(\bR\btestDisk\x12=\n" +
-	"\rintroductions\x18\x05 \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xa8\x03\n" +
+	"\rintroductions\x18\x05 \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xc6\x03\n" +
 	"\x0eActivitySample\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x14\n" +
 	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
@@ -13574,7 +13583,8 @@ const file_trivet_proto_rawDesc = "" +
 	"leaderless\x18\x0e \x01(\bR\n" +
 	"leaderless\x12\x1f\n" +
 	"\vhanded_over\x18\x0f \x01(\bR\n" +
-	"handedOver\"\x99\x05\n" +
+	"handedOver\x12\x1c\n" +
+	"\tevictions\x18\x10 \x01(\x04R\tevictions\"\x99\x05\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +

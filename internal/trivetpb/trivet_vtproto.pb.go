@@ -9914,6 +9914,13 @@ func (m *ActivitySample) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Evictions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Evictions))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.HandedOver {
 		i--
 		if m.HandedOver {
@@ -15255,6 +15262,9 @@ func (m *ActivitySample) SizeVT() (n int) {
 	}
 	if m.HandedOver {
 		n += 2
+	}
+	if m.Evictions != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Evictions))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -40321,6 +40331,25 @@ func (m *ActivitySample) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.HandedOver = bool(v != 0)
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Evictions", wireType)
+			}
+			m.Evictions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Evictions |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -142,7 +142,11 @@ function condition({ state, base }) {
 /** @param {Item | null} item */
 function otherValue(item) {
   if (!item)
-    return h('p', { class: 'asof' }, 'The key was deleted, or has expired. If you create it again, it has no expiry.');
+    return h(
+      'p',
+      { class: 'asof' },
+      'The key was deleted, has expired or was evicted. If you create it again, it has no expiry.',
+    );
   const kept = item.lease ? ' Overwrite keeps its expiry.' : '';
   return [
     h('p', { class: 'asof' }, `The key has this value since revision ${num(item.mod_revision)}.${kept}`),

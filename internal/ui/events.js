@@ -4,7 +4,7 @@ import { clock, h, list } from './dom.js';
 
 /** @import { ClusterEvent } from './types.js' */
 
-const maxShown = 12;
+const maxShown = 30;
 
 /** @param {ClusterEvent} event */
 function describe({ kind, node, term, cause }) {

@@ -41,6 +41,7 @@ func TestVerdictNamesTheWorstProblem(t *testing.T) {
 		{`m[2].lag = 1001`, "warn", "n3 is behind.", "not applied yet"},
 		{`l.gauges = { quota_bytes: 100e6, data_bytes: 85e6 }`, "warn", "The quota is 85 % used.", "Writes are refused"},
 		{`l.gauges = { quota_bytes: 100e6, data_bytes: 99.9e6 }; m[2].healthy = false`, "bad", "The quota is full.", "n3 does not respond."},
+		{`l.gauges = { quota_bytes: 100e6, data_bytes: 100e6 }; l.status.evictable_bytes = 25e6`, "ok", "All three members are healthy.", ""},
 		{`l.gone = l.balanced = true`, "bad", "The cluster does not respond.", ""},
 		{`l.reasons = ['draining']; l.unready = 'n2'`, "bad", "n2 is not ready.", ""},
 		{`m[1].healthy = m[2].healthy = false`, "bad", "n2 and n3 do not respond.", "quorum"},

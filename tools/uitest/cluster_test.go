@@ -20,6 +20,7 @@ func (p *tab) change(row, action string) {
 
 // A person sees how the cluster is, moves the leader, takes a vote away and gives it back, and sees what follows when the leader is killed.
 func TestTheClusterSaysHowItIs(t *testing.T) {
+	t.Parallel()
 	c := start(t)
 	p := open(t, c.url(1)+"/ui/")
 	p.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.' && document.querySelectorAll('.members tbody tr').length === 3`)

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 func TestLeasesShowTheirKeys(t *testing.T) { leasesWithTheirKeys(startAlone(t)) }
@@ -74,4 +76,28 @@ func TestABinaryValueCanBeDownloaded(t *testing.T) {
 
 func TestAMalformedAddressIsExplained(t *testing.T) {
 	shared(t).open("/ui/keys?key64=%25%25").says("not valid base64")
+}
+
+func TestEvictionsAreShown(t *testing.T) {
+	t.Parallel()
+	c := serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1, Args: []string{"--quota", "1MiB"}}))
+	c.awaitSamples()
+	watch := c.open("/ui/watch")
+	watch.says("Waiting for the first change")
+	for i := range 5 { // two fit in the share of evictable keys
+		c.do("PUT", fmt.Sprint("/v1/kv/cache/", i, "?evictable=true"), strings.Repeat("x", 100_000))
+	}
+	watch.says("evicted", "(evictable)")
+	watch.shoot("evicted-watch")
+	key := c.open("/ui/keys?key=cache/0")
+	key.until(`document.querySelector('.history').textContent.includes('evicted')`)
+	key.shoot("evicted-key")
+	overview := c.open("/ui/")
+	overview.until(`/Evictable data[12]\d\d.KiB.*Evictions in 10 min3$/.test(document.querySelector('.facts').textContent)`)
+	overview.shoot("evictions")
+
+	// A restart applies the log again, but evicts nothing.
+	c.Member("n1").Kill()
+	serve(t, c.Cluster).awaitSamples()
+	c.open("/ui/").until(`document.querySelector('.facts').textContent.endsWith('Evictions in 10 min0')`)
 }

@@ -168,3 +168,28 @@ func TestRestoreReplacesNoUnseenValueAndDropsNoExpirySilently(t *testing.T) {
 	p.until(`asked[0].includes('permanent')`)
 	require.Contains(t, c.do("GET", "/v1/kv?count_only=true&prefix="+key, ""), `"count":0`)
 }
+
+func TestAnEditKeepsTheKeyEvictable(t *testing.T) {
+	c := shared(t)
+	key := c.unique("cache/")
+	c.do("PUT", "/v1/kv/"+key+"?evictable=true&ttl=1h", "first")
+	p := c.open("/ui/keys?in=" + key + "&key=" + key)
+	p.until(`['.meta', '.row'].every(part => document.querySelector(part).textContent.includes('evictable'))`)
+	p.edit("saved")
+	p.press("Save")
+	p.shows("saved")
+	require.Regexp(t, `"lease":\d+.*"evictable":true`, c.item(key))
+	p.until(`document.querySelectorAll('.history button')[1].click() ?? true`)
+	p.press("Restore")
+	p.says("was restored")
+	require.Contains(t, c.item(key), `"evictable":true`)
+
+	// Overwrite keeps the other writer's choice, or a permanent value could be evicted.
+	p.until(`document.querySelector('.meta').textContent.includes('written 3 times')`)
+	p.edit("mine")
+	c.do("PUT", "/v1/kv/"+key, "permanent")
+	p.press("Save")
+	p.press("Overwrite")
+	p.shows("mine")
+	require.NotContains(t, c.item(key), "evictable")
+}

@@ -32,9 +32,7 @@ func TestActionsWithoutALeaderSayWhyUntilItIsBack(t *testing.T) {
 		p.says("No leader.")
 		p.yes()
 	}
-	pools.press("Drain")
-	pools.says("is being started")
-	require.False(t, eval[bool](pools, `!!`+button("Drain")))
+	require.True(t, eval[bool](pools, `(drain => { drain.click(); return drain.disabled && document.body.innerText.includes('is being started'); })(`+button("Drain")+`)`))
 	queues.press("Pause queue")
 	overview.change("tr:last-child", "Remove member")
 

@@ -3,7 +3,6 @@ package uitest
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -36,7 +35,7 @@ func TestTheOverviewReportsAnOutageAfterItIsOver(t *testing.T) {
 	c.Member("n2").Kill()
 	c.Member("n3").Kill()
 	p.says("No leader.", "had no leader", "n1 cannot reach it")
-	require.NotContains(t, p.text(), "connection refused")
+	require.NotContains(t, eval[string](p, `document.querySelector('.members .down').innerText`), "refused")
 	p.until(`/^\d+ (s|min) ago/.test(` + lastSeen(3) + `)`)
 	p.shoot("outage")
 
@@ -100,7 +99,7 @@ func TestTheOverviewCountsEachReadOfABatch(t *testing.T) {
 	c := startAlone(t)
 	p := c.open("/ui/")
 	p.run(`import('/ui/live.js').then(module => window.live = module.live)`)
-	p.until(`live.t.length > 0`)
+	p.until(`window.live.t.length > 0`)
 	c.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(`,{"op":"get","key":"k"}`, 1000)[1:]+`]}`)
 	p.until(`Math.max(...live.all.reads) >= 500`) // a sample covers two seconds
 }
@@ -110,13 +109,7 @@ func TestTheOverviewSaysThatAFullStoreRefusesWrites(t *testing.T) {
 	c := serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 3, Args: []string{"--quota", "1MiB"}}))
 	for i, status := 0, 0; status != http.StatusInsufficientStorage; i++ {
 		require.Less(t, i, 100)
-		put, err := http.NewRequest("PUT", fmt.Sprint(c.url(1), "/v1/kv/", i), strings.NewReader(strings.Repeat("x", 100_000)))
-		require.NoError(t, err)
-		resp, err := http.DefaultClient.Do(put)
-		require.NoError(t, err)
-		io.Copy(io.Discard, resp.Body)
-		resp.Body.Close()
-		status = resp.StatusCode
+		status, _ = c.request("PUT", fmt.Sprint(c.url(1), "/v1/kv/", i), strings.Repeat("x", 100_000))
 	}
 	c.Member("n3").Kill()
 	p := c.open("/ui/")

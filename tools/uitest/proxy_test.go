@@ -45,6 +45,7 @@ func nginx(t *testing.T, location string) string {
 }
 
 func TestBehindNginxTheUIWorksOrNamesTheSetting(t *testing.T) {
+	t.Parallel()
 	c := serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1, Args: []string{"--allow-host", proxyHost}}))
 	c.do("PUT", "/v1/kv/proxied", "first value")
 	const page = "/ui/keys?key=proxied"

@@ -57,6 +57,7 @@ func TestWritesToTheOpenKeyTakeNoClickOrScrollPosition(t *testing.T) {
 	key, lines := c.unique("hot/"), strings.Repeat("line\n", 500)
 	c.do("PUT", "/v1/kv/"+key, lines)
 	p := c.open("/ui/keys?key=" + key)
+	p.do(chromedp.EmulateViewport(1600, 844)) // the line above the buttons must not wrap
 	const value = `document.querySelector('pre.content')`
 	p.until(value + `.scrollTop = 1000`)
 	x, y := p.centerOf(button("Edit"))

@@ -96,11 +96,11 @@ func TestOnASecuredClusterBehindHAProxy(t *testing.T) {
 		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
 	}
 	c.awaitSamples()
-	c.kill(3)
+	c.Member("n3").Kill()
 	p := c.open("/ui/")
 	p.says("n3 does not respond.", "n3 stopped responding")
-	c.kill(1)
-	c.kill(2)
+	c.Member("n1").Kill()
+	c.Member("n2").Kill()
 	p.until(`/^(The cluster|n[12]) does not respond/.test(document.querySelector('h1').textContent)`)
 }
 
@@ -134,6 +134,7 @@ func TestATokenIsOfferedNothingUntilItsPermissionsAreKnown(t *testing.T) {
 	limited.do("GET", "/v1/kv/team/a", "") // n1 has applied both
 	c.Member("n2").Kill()
 	c.Member("n3").Kill()
+	c.open("/ui/").says("No leader.")
 	overview, keys := limited.open("/ui/"), limited.open("/ui/keys")
 	overview.says("No leader.")
 	require.False(t, eval[bool](overview, `[...document.querySelectorAll('.members select')].some(s => s.checkVisibility())`))

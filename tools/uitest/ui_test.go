@@ -101,10 +101,20 @@ func (c *cluster) do(method, path, body string) string {
 	return c.doAt(c.url(1), method, path, body)
 }
 
-// doAt is do at another URL.
+// doAt is do at another URL. It repeats a request that an election has kept from being applied.
 func (c *cluster) doAt(url, method, path, body string) string {
 	c.t.Helper()
-	r, err := http.NewRequest(method, url+path, strings.NewReader(body))
+	status, response := c.request(method, url+path, body)
+	for retries := 0; retries < 10 && (status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout) && strings.Contains(response, `"not_applied"`); retries++ {
+		status, response = c.request(method, url+path, body)
+	}
+	require.Less(c.t, status, 300, "%s %s: %s", method, path, response)
+	return response
+}
+
+func (c *cluster) request(method, url, body string) (status int, response string) {
+	c.t.Helper()
+	r, err := http.NewRequest(method, url, strings.NewReader(body))
 	require.NoError(c.t, err)
 	if c.token != "" {
 		r.Header.Set("Authorization", "Bearer "+c.token)
@@ -114,8 +124,7 @@ func (c *cluster) doAt(url, method, path, body string) string {
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	require.NoError(c.t, err)
-	require.Less(c.t, resp.StatusCode, 300, "%s %s: %s", method, path, b)
-	return string(b)
+	return resp.StatusCode, string(b)
 }
 
 // open opens a page, through the load balancer and with the token if c has them.
