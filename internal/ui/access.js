@@ -2,7 +2,7 @@
 import { h } from './dom.js';
 import { call, signedIn } from './api.js';
 
-// token is null in an unsecured cluster, and while a member without a leader cannot describe it. Until it can, pages offer only reads.
+// token is null in an unsecured cluster, and while a member that restarted without a leader cannot describe it. Until it can, pages offer only reads.
 export let token = null;
 export async function identify() {
   if (signedIn()) token ??= await call('/v1/tokens/self', { timeout: 3000 });

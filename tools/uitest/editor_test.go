@@ -39,7 +39,7 @@ func TestOverwriteStoresTheDraftAndKeepsTheCurrentExpiry(t *testing.T) {
 func overwriteAfterAConflict(c *cluster) {
 	t, key := c.t, c.unique("conflict/")
 	c.do("PUT", "/v1/kv/"+key, "first")
-	p := c.open("/ui/keys?key=" + key)
+	p := c.open("/ui/keys?in=" + key + "&key=" + key)
 	for _, round := range []struct {
 		query   string
 		expires bool
@@ -48,6 +48,7 @@ func overwriteAfterAConflict(c *cluster) {
 		c.do("PUT", "/v1/kv/"+key+round.query, "theirs")
 		p.press("Save")
 		p.until(`!!` + button("Overwrite"))
+		p.until(fmt.Sprintf(`document.querySelector('.row[aria-selected=true]').textContent.includes('leased') === %t`, round.expires))
 		p.write("merged")
 		p.shoot("conflict")
 		shown := p.text()

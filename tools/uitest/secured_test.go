@@ -107,13 +107,16 @@ func TestOnASecuredClusterBehindHAProxy(t *testing.T) {
 func TestARevokedTokenIsExplainedAndTheDraftSurvives(t *testing.T) {
 	t.Parallel()
 	c := startSecured(t, 1)
-	c.do("PUT", "/v1/kv/team/a", "one")
+	c.do("PUT", "/v1/kv/team/a?ttl=1h", "one")
 	c.do("POST", "/v1/queues/hidden/jobs", `{"value":""}`)
 	limited := *c
 	limited.token = c.cli("token", "create", "team", "--write", "team/")
 	limited.open("/ui/queues").says("that this token may read")
 
 	p := limited.open("/ui/keys?key=team/a")
+	p.edit("keeps another token's TTL")
+	p.press("Save")
+	p.says("was saved", "leased")
 	p.edit("two")
 	id := regexp.MustCompile(`"id":"(\w+)"`).FindStringSubmatch(limited.do("GET", "/v1/tokens/self", ""))[1]
 	c.cli("token", "revoke", id)
@@ -121,7 +124,7 @@ func TestARevokedTokenIsExplainedAndTheDraftSurvives(t *testing.T) {
 	require.NotContains(t, p.text(), "Sign out")
 	p.run(fmt.Sprintf(`const box = document.getElementById('token'); box.value = %q; box.form.requestSubmit()`, c.token))
 	p.press("Save")
-	p.says("was saved")
+	p.shows("two")
 	require.Equal(t, "two", c.do("GET", "/v1/kv/team/a", ""))
 }
 
@@ -131,10 +134,15 @@ func TestATokenIsOfferedNothingUntilItsPermissionsAreKnown(t *testing.T) {
 	c.do("PUT", "/v1/kv/team/a", "one")
 	limited := *c
 	limited.token = c.cli("token", "create", "team", "--write", "team/")
-	limited.do("GET", "/v1/kv/team/a", "") // n1 has applied both
-	c.Member("n2").Kill()
-	c.Member("n3").Kill()
-	c.open("/ui/").says("No leader.")
+	require.Eventually(t, func() bool {
+		cache, _ := os.ReadFile(filepath.Join(c.Member("n1").Data, "token-cache.json"))
+		return strings.Contains(string(cache), `"team"`)
+	}, patience, 20*time.Millisecond)
+	// A member that restarts without a leader accepts the token for its status, but does not know the token's rules.
+	for _, m := range c.Members() {
+		m.Kill()
+	}
+	require.NoError(t, c.Start(t.Context(), "n1"))
 	overview, keys := limited.open("/ui/"), limited.open("/ui/keys")
 	overview.says("No leader.")
 	require.False(t, eval[bool](overview, `[...document.querySelectorAll('.members select')].some(s => s.checkVisibility())`))
