@@ -9,6 +9,7 @@ import uuid
 from unittest import mock
 
 from trivet import AsyncClient, AsyncJob, Client, TrivetError
+from trivet._job import Source
 
 logging.getLogger("trivet").setLevel(logging.ERROR)
 
@@ -138,6 +139,16 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
             await self.status("queues", ready=1)
             await cancel(await start())
         self.assertEqual(attempts, [1, 1, 1])
+
+    async def test_a_job_is_returned_although_its_worker_ends_before_the_release_is_sent(self) -> None:
+        await self.client.enqueue(self.name, 1)
+        [raw] = (await self.client.request("POST", f"/v1/queues/{self.name}/receive", body={"visibility": "10m"}, repeatable=True))["jobs"]
+        with mock.patch("trivet._job.EXIT_TIME", 60):
+            async with AsyncClient(timeout=60) as other:
+                ending = asyncio.Event()
+                asyncio.get_running_loop().call_soon(ending.set)
+                await AsyncJob(Source(other._api, self.name, ending), raw)._release(refund=True)
+        self.assertEqual((await self.status("queues"))["ready"], 1)
 
     async def test_a_canceled_receive_returns_its_job(self) -> None:
         await self.client.enqueue(self.name, 1)
