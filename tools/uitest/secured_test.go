@@ -144,7 +144,7 @@ func TestATokenIsOfferedNothingUntilItsPermissionsAreKnown(t *testing.T) {
 	}
 	require.NoError(t, c.Start(t.Context(), "n1"))
 	overview, keys := limited.open("/ui/"), limited.open("/ui/keys")
-	overview.says("No leader.")
+	overview.until(`document.querySelector('h1').textContent === 'No leader.' && document.querySelectorAll('.members select').length === 3`)
 	require.False(t, eval[bool](overview, `[...document.querySelectorAll('.members select')].some(s => s.checkVisibility())`))
 	serve(t, c.Cluster)
 	keys.says("read and write", "1 key")
