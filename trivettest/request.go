@@ -42,5 +42,5 @@ func isWrite(p []byte) (write, known bool) {
 	}
 	var batch trivetpb.BatchRequest
 	_ = batch.UnmarshalVT(body) // the member refuses a malformed batch, so that is no write
-	return slices.ContainsFunc(batch.Ops, func(op *trivetpb.BatchOp) bool { return !store.ReadOnly(op.Op) }), true
+	return slices.ContainsFunc(batch.Ops, func(op *trivetpb.BatchOp) bool { return op.Query == nil && !store.ReadOnly(op.Op) }), true
 }

@@ -30,11 +30,12 @@ var server = []string{"github.com/hashicorp/raft", "github.com/gorilla/mux", "go
 var layers = map[string]layer{
 	"schema": {dirs: []string{"internal/trivetpb"}},
 	// Its results are part of the state, so they must not change with Go's version.
-	"jsondoc": {dirs: []string{"internal/jsondoc"}, never: append([]string{"encoding/json", "unicode"}, impure...)},
-	"shared":  {dirs: []string{"internal"}, uses: []string{"schema", "jsondoc"}, never: server},
+	"jsondoc":  {dirs: []string{"internal/jsondoc"}, never: append([]string{"encoding/json", "unicode"}, impure...)},
+	"shared":   {dirs: []string{"internal"}, uses: []string{"schema", "jsondoc"}, never: server},
+	"keyindex": {dirs: []string{"store/internal/keyindex"}, uses: []string{"schema", "shared"}, never: impure},
 	// The shape of a treap is random, but no result depends on it.
-	"treaps": {dirs: []string{"store/internal/datetree", "store/internal/agetree"}, uses: []string{"store"}, never: []string{"net", "os", "time"}},
-	"store":  {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "treaps"}, never: impure},
+	"treaps": {dirs: []string{"store/internal/datetree", "store/internal/agetree"}, uses: []string{"keyindex"}, never: []string{"net", "os", "time"}},
+	"store":  {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "keyindex", "treaps"}, never: impure},
 	"client": {dirs: []string{"client"}, uses: []string{"schema", "jsondoc", "shared"}, never: server},
 
 	// Storage, transport and batching know nothing of the state machine.
