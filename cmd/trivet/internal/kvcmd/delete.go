@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,7 +29,7 @@ not have to wait long for. Keys that are written meanwhile may remain. If it is
 interrupted, run it again.
 
 The exit status is 1 if the key does not exist, or if --if-revision or --guard
-fails. A prefix that matches no keys is not an error.`,
+fails. A prefix that matches no keys is not an error, unless it ends in *.`,
 		Example: `  trivet delete greeting
   trivet delete greeting --if-revision 7
   trivet delete --prefix carts/
@@ -86,6 +87,9 @@ fails. A prefix that matches no keys is not an error.`,
 		}
 		if err != nil {
 			return err
+		}
+		if r.Deleted == 0 && strings.HasSuffix(prefix, "*") {
+			return cli.Failf(cli.ExitUsage, "no key begins with %q, so nothing was deleted: omit the *, because --prefix takes no pattern", prefix)
 		}
 		if f.JSON || ranged || r.Deleted > 0 {
 			err = printDeleted(cmd, f, r)
