@@ -53,6 +53,9 @@ func scanString(text []byte, i int) (end int, escaped bool) {
 
 // unescape decodes the escape sequence at the start of b. The size is 0 if it is invalid.
 func unescape(b []byte) (r rune, size int) {
+	if at(b, 1) == '"' { // the usual escape, in a string that holds JSON
+		return '"', 2
+	}
 	if i := strings.IndexByte(`"\/bfnrt`, at(b, 1)); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), 2
 	}
@@ -100,10 +103,16 @@ func unquote(quoted []byte) []byte {
 	return appendUnescaped(make([]byte, 0, len(b)), b)
 }
 
+// AppendUnquoted appends the content of a JSON string. As in encoding/json, an unpaired surrogate becomes U+FFFD.
+func AppendUnquoted(out, quoted []byte) []byte { return appendUnescaped(out, quoted[1:len(quoted)-1]) }
+
 // appendUnescaped appends the decoded content b of a valid string.
 func appendUnescaped(out, b []byte) []byte {
 	for i := bytes.IndexByte(b, '\\'); i >= 0; i = bytes.IndexByte(b, '\\') {
 		r, size := unescape(b[i:])
+		if size == 0 {
+			r, size = utf8.RuneError, min(len(`\ud800`), len(b)-i)
+		}
 		out, b = utf8.AppendRune(append(out, b[:i]...), r), b[i+size:]
 	}
 	return append(out, b...)

@@ -55,9 +55,21 @@ var (
 // because daylight saving time ends, t is the earlier one, and twice is set.
 func ParseTime(text string, o TimeOptions) (t time.Time, twice bool, err error) {
 	text = strings.TrimSpace(text)
-	if t, err := time.Parse(time.RFC3339, text); err == nil && !o.KeepDay && hasFourDigitYear(t) {
+	layout := time.RFC3339
+	if strings.Contains(text, " ") {
+		layout = postgresLayout
+	}
+	if t, err := time.Parse(layout, text); err == nil && !o.KeepDay && hasFourDigitYear(t) {
 		return t, false, nil
 	}
+	return parseAnyTime(text, o)
+}
+
+// postgresLayout is how PostgreSQL writes a timestamptz whose offset is whole hours.
+const postgresLayout = "2006-01-02 15:04:05-07"
+
+// parseAnyTime accepts many more forms than time.Parse, but is much slower.
+func parseAnyTime(text string, o TimeOptions) (t time.Time, twice bool, err error) {
 	date := datePrefix.FindStringSubmatch(text)
 	if date == nil {
 		return time.Time{}, false, ErrNotATime

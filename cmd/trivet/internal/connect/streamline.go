@@ -20,10 +20,17 @@ type streamLine struct {
 type lineDecoder struct {
 	in     *bufio.Reader
 	parsed jsondoc.Document
+	// unquoted is a buffer that is reused for each string.
+	unquoted []byte
 }
 
 func (d *lineDecoder) next() (streamLine, error) {
-	text, readErr := d.in.ReadBytes('\n')
+	text, readErr := d.in.ReadSlice('\n')
+	if readErr == bufio.ErrBufferFull {
+		start := bytes.Clone(text)
+		text, readErr = d.in.ReadBytes('\n')
+		text = append(start, text...)
+	}
 	if item, ok := d.plainItem(text); ok {
 		return streamLine{StreamedItem: StreamedItem{ItemJSON: item}}, nil
 	}
@@ -44,9 +51,9 @@ func (d *lineDecoder) plainItem(text []byte) (item ItemJSON, ok bool) {
 		var err error
 		switch string(name) {
 		case "key":
-			item.Key, err = unquote(value)
+			item.Key, err = d.unquote(value)
 		case "value":
-			item.Value, err = unquote(value)
+			item.Value, err = d.unquote(value)
 		case "create_revision":
 			item.CreateRevision, err = strconv.ParseUint(string(value), 10, 64)
 		case "mod_revision":
@@ -66,12 +73,12 @@ func (d *lineDecoder) plainItem(text []byte) (item ItemJSON, ok bool) {
 }
 
 // unquote decodes a valid JSON value that should be a string.
-func unquote(value []byte) (text *string, _ error) {
-	if value[0] == '"' { // most documents need no escapes but those of their quotes
-		if plain := bytes.ReplaceAll(value[1:len(value)-1], []byte(`\"`), []byte(`"`)); bytes.IndexByte(plain, '\\') < 0 {
-			return new(string(plain)), nil
-		}
+func (d *lineDecoder) unquote(value []byte) (*string, error) {
+	if value[0] != '"' {
+		var text *string
+		err := json.Unmarshal(value, &text)
+		return text, err
 	}
-	err := json.Unmarshal(value, &text)
-	return text, err
+	d.unquoted = jsondoc.AppendUnquoted(d.unquoted[:0], value)
+	return new(string(d.unquoted)), nil
 }

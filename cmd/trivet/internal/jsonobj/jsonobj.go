@@ -205,25 +205,26 @@ func Unquote(value []byte) string {
 	if bytes.IndexByte(value, '\\') < 0 {
 		return string(value[1 : len(value)-1])
 	}
-	var text string
-	_ = json.Unmarshal(value, &text) // cannot fail for a valid JSON string
-	return text
+	return string(jsondoc.AppendUnquoted(make([]byte, 0, 256), value))
 }
 
 // AppendString appends valid UTF-8 text as a JSON string. Unlike encoding/json, it escapes only what JSON requires.
 func AppendString(dst []byte, text string) []byte {
 	dst = append(dst, '"')
+	from := 0
 	for i := range len(text) {
-		switch c := text[i]; {
-		case c == '"' || c == '\\':
-			dst = append(dst, '\\', c)
+		c := text[i]
+		if c >= ' ' && c != '"' && c != '\\' {
+			continue
+		}
+		switch dst, from = append(dst, text[from:i]...), i+1; {
 		case c == '\n':
 			dst = append(dst, `\n`...)
 		case c < ' ':
 			dst = fmt.Appendf(dst, `\u%04x`, c)
 		default:
-			dst = append(dst, c)
+			dst = append(dst, '\\', c)
 		}
 	}
-	return append(dst, '"')
+	return append(append(dst, text[from:]...), '"')
 }

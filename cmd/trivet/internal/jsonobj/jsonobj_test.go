@@ -75,3 +75,11 @@ func FuzzMembersMatchEncodingJSON(f *testing.F) {
 		}
 	})
 }
+
+func TestUnquoteReplacesUnpairedSurrogatesAsEncodingJSONDoes(t *testing.T) {
+	for _, value := range []string{`"\ud800"`, `"\udc00\ud800x"`, `"\ud800\u0041"`, `"\ud800\ud83d\ude00\"\\"`} {
+		var want string
+		require.NoError(t, json.Unmarshal([]byte(value), &want))
+		require.Equal(t, want, Unquote([]byte(value)))
+	}
+}

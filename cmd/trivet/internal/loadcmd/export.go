@@ -2,6 +2,7 @@ package loadcmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -86,6 +87,7 @@ The output is complete only if the exit status is 0.`,
 			e.log.progress = cli.NewProgress(io.Discard, "")
 		}
 		defer e.log.progress.End()
+		defer e.drafts.discard()
 		if err := e.findColumns(ctx, trimAll(*columns)); err != nil {
 			return cli.PartlyDone{Err: err, Done: "nothing was exported"}
 		}
@@ -103,12 +105,14 @@ type export struct {
 	leased bool
 	// undated counts those keys in the latest pass.
 	undated int64
+	// drafts has the rows that findColumns has formatted, and scanned is the stream that it has read.
+	drafts  replay
+	scanned connect.Stream
 }
 
-// findColumns sets the output columns to the selected ones. If none are selected, a CSV export takes an extra
-// pass over the keys to find the columns, and to learn whether any cell needs an apostrophe, which the header
-// must then announce.
-func (e *export) findColumns(ctx context.Context, selected []string) error {
+// findColumns sets the output columns to the selected ones. If none are selected, a CSV export must read all
+// keys to find the columns, and to learn whether any cell needs an apostrophe, which the header must then announce.
+func (e *export) findColumns(ctx context.Context, selected []string) (err error) {
 	scan := !e.w.Selected && e.w.Format != rowfile.JSONLines
 	if scan {
 		selected = []string{rowfile.KeyColumn}
@@ -121,30 +125,43 @@ func (e *export) findColumns(ctx context.Context, selected []string) error {
 	if !scan {
 		return nil
 	}
-	hasTTL := false
-	_, err := e.pass(ctx, "scanned", func(p kvfile.Pair) error {
-		row := e.w.Fields(p)
-		e.w.MarkHeader = e.w.MarkHeader || e.w.NeedsMarks(row)
-		for _, field := range row {
-			if field.Name == rowfile.TTLColumn {
-				hasTTL = true
-			} else if err := e.w.Columns.Add(field.Name); err != nil {
-				return err
-			}
+	e.drafts = newReplay(maxReplayBytes)
+	var draft []byte
+	e.scanned, err = e.pass(ctx, "scanned", func(p kvfile.Pair) (err error) {
+		draft, err = e.w.AppendDraft(draft[:0], e.w.Fields(p))
+		e.drafts.add(draft)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return e.w.EndDrafts()
+}
+
+// writeRows writes the drafts if they were kept, and otherwise reads the keys.
+func (e *export) writeRows(ctx context.Context) (connect.Stream, error) {
+	if !e.drafts.rewind() {
+		e.w.Marked, e.w.Inexact = 0, 0
+		return e.pass(ctx, "exported", func(p kvfile.Pair) error { return e.w.Write(e.w.Fields(p)) })
+	}
+	s := e.scanned
+	s.Done = 0
+	err := e.drafts.each(func(draft []byte) error {
+		e.log.progress.Show("exported %d of %d keys", s.Done, s.Total)
+		if err := cmp.Or(context.Cause(ctx), e.w.WriteDraft(draft)); err != nil {
+			return err
 		}
+		s.Done++
 		return nil
 	})
-	if err == nil && hasTTL {
-		return e.w.Columns.Add(rowfile.TTLColumn) // added last, so that it does not affect the positions of the other columns
-	}
-	return err
+	return s, err
 }
 
 func (e *export) run(ctx context.Context) error {
 	if err := e.w.Begin(); err != nil {
 		return err
 	}
-	s, err := e.pass(ctx, "exported", func(p kvfile.Pair) error { return e.w.Write(e.w.Fields(p)) })
+	s, err := e.writeRows(ctx)
 	if flushErr := e.w.Out.Flush(); err == nil {
 		err = flushErr
 	}

@@ -62,7 +62,9 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 	if l.reportDialect(); err != nil {
 		return checked, err
 	}
-	l.count = loadCounts{bad: l.count.bad} // the second pass counts the rest again
+	if l.replays = l.converted.rewind(); !l.replays {
+		l.count = loadCounts{bad: l.count.bad} // the second pass counts the rest again
+	}
 	l.editsPayloads = !l.hasJobs
 	_, err = file.Seek(begin, io.SeekStart)
 	return checked, err
@@ -73,6 +75,7 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 // write the first key.
 func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile, err error) {
 	var unwritable error
+	var record []byte
 	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
 		l.log.progress.Show("checked %d rows", position)
 		if checked.keys == 0 && l.c != nil && l.pairs == nil {
@@ -92,6 +95,8 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		if len(checked.preview) < previewRows {
 			checked.preview = append(checked.preview, p)
 		}
+		record = appendPair(record[:0], p)
+		l.converted.add(record)
 		return l.rememberKey(position, p)
 	}, l.badRow)
 	if err == nil {
@@ -201,6 +206,7 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 				return refusal
 			}
 			dropped++
+			l.converted.discard()
 			return errors.Join(l.badRow(int(repeat.Line), duplicate), l.keys.Mark(repeat.Row))
 		})
 	}

@@ -24,7 +24,7 @@ import (
 	"trivet/internal/queuekey"
 )
 
-// fileLoad is one run of load FILE. A plain load reads the input twice: loadcheck.go validates it, and loadwrite.go
+// fileLoad is one run of load FILE. A plain load has two passes: loadcheck.go validates the input, and loadwrite.go
 // writes it. loadcompare.go and loadsync.go replace the second pass for --compare and --sync.
 type fileLoad struct {
 	c *client.Client
@@ -48,6 +48,9 @@ type fileLoad struct {
 	large *largeValues
 	// pairs has the input of a comparison, at the offsets that keys has as rows. It is nil in a plain load.
 	pairs *pairSpool
+	// converted has the pairs of a plain load's first pass. If replays is set, the second pass reads them instead of the input.
+	converted replay
+	replays   bool
 
 	// dialect describes the format of the rows, once it is known.
 	dialect string
@@ -133,6 +136,8 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 		}
 		defer file.Close()
 	}
+	l.converted = newReplay(maxReplayBytes)
+	defer l.converted.discard()
 	checked, err := l.checkAndRewind(ctx, file)
 	if err != nil {
 		return err
@@ -253,6 +258,9 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			}
 			if r.Padded {
 				l.count.padded.add(r.Line)
+			}
+			if r.TTL != 0 || !r.ExpiresAt.IsZero() { // the time at which such a row is read can change its TTL, or leave it out
+				l.converted.discard()
 			}
 			if r.ExpiresAt.IsZero() {
 				if r.TTL = cmp.Or(r.TTL, l.ttl); r.TTL == 0 && needsExpiry(r.Pair) {

@@ -70,7 +70,7 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		return flush()
 	}
 	jobs := heldQueues{}
-	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+	err := l.readToWrite(ctx, in, func(p kvfile.Pair) error {
 		if l.hold(jobs, p) {
 			return nil
 		}
@@ -112,7 +112,10 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 }
 
 // readToWrite calls write for each pair to load. The input must have been checked.
-func (l *fileLoad) readToWrite(in io.Reader, write func(kvfile.Pair) error) error {
+func (l *fileLoad) readToWrite(ctx context.Context, in io.Reader, write func(kvfile.Pair) error) error {
+	if l.replays {
+		return l.converted.each(func(record []byte) error { return write(decodePair(slices.Clone(record))) })
+	}
 	var skipped int64
 	skip := func(line int, err error) error {
 		if skipped++; skipped > l.count.bad {
@@ -120,7 +123,7 @@ func (l *fileLoad) readToWrite(in io.Reader, write func(kvfile.Pair) error) erro
 		}
 		return nil
 	}
-	return l.read(in, func(int, string) {}, func(position int64, p kvfile.Pair) error {
+	return l.read(untilDone(ctx, in), func(int, string) {}, func(position int64, p kvfile.Pair) error {
 		if duplicate, err := l.keys.Marked(position); err != nil || duplicate {
 			return err
 		}

@@ -34,16 +34,7 @@ func newPairSpool() (*pairSpool, error) {
 
 // add appends a pair and returns its offset. The pair can be read after the next flush.
 func (s *pairSpool) add(p kvfile.Pair) (offset int64, _ error) {
-	b, evictable := s.out.AvailableBuffer(), int64(0)
-	if p.Evictable {
-		evictable = 1
-	}
-	for _, n := range [spooledNumbers]int64{
-		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()), evictable,
-	} {
-		b = binary.AppendVarint(b, n)
-	}
-	written, err := s.out.Write(append(append(b, p.Key...), p.Value...))
+	written, err := s.out.Write(appendPair(s.out.AvailableBuffer(), p))
 	offset, s.size = s.size, s.size+int64(written)
 	return offset, spoolError(err)
 }
@@ -57,22 +48,49 @@ func (s *pairSpool) read(offset int64) (kvfile.Pair, error) {
 	if err != nil && (err != io.EOF || got == 0) {
 		return kvfile.Pair{}, spoolError(err)
 	}
-	b = b[:got]
-	var n [spooledNumbers]int64
+	if size := spooledSize(b); got < size {
+		b = slices.Grow(b[:got], size-got)[:size]
+		if _, err := s.file.ReadAt(b[got:], offset+int64(got)); err != nil {
+			return kvfile.Pair{}, spoolError(err)
+		}
+	}
+	return decodePair(b), nil
+}
+
+func appendPair(b []byte, p kvfile.Pair) []byte {
+	evictable := int64(0)
+	if p.Evictable {
+		evictable = 1
+	}
+	for _, n := range [spooledNumbers]int64{
+		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()), evictable,
+	} {
+		b = binary.AppendVarint(b, n)
+	}
+	return append(append(b, p.Key...), p.Value...)
+}
+
+// decodeNumbers splits the result of appendPair after its numbers.
+func decodeNumbers(b []byte) (n [spooledNumbers]int64, rest []byte) {
 	for i := range n {
 		value, size := binary.Varint(b)
 		n[i], b = value, b[size:]
 	}
-	keyEnd, end := int(n[0]), int(n[0]+n[1])
-	if have := len(b); have < end {
-		b = slices.Grow(b, end-have)[:end]
-		if _, err := s.file.ReadAt(b[have:], offset+int64(got)); err != nil {
-			return kvfile.Pair{}, spoolError(err)
-		}
-	}
+	return n, b
+}
+
+// spooledSize returns the size of the pair that b begins with.
+func spooledSize(b []byte) int {
+	n, rest := decodeNumbers(b)
+	return len(b) - len(rest) + int(n[0]+n[1])
+}
+
+// decodePair is the inverse of appendPair. The pair shares the memory of b.
+func decodePair(b []byte) kvfile.Pair {
+	n, b := decodeNumbers(b)
 	return kvfile.Pair{
-		Key: b[:keyEnd], Value: b[keyEnd:end], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]), Evictable: n[7] != 0,
-	}, nil
+		Key: b[:n[0]], Value: b[n[0] : n[0]+n[1]], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]), Evictable: n[7] != 0,
+	}
 }
 
 func (s *pairSpool) close() { s.file.Close() }

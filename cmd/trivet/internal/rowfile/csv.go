@@ -295,5 +295,5 @@ func (t *table) value(name string, f field, line int) []byte {
 	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text): // an export in RawCSV
 		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))
 	}
-	return jsonobj.AppendString(make([]byte, 0, len(f.text)+2), f.text)
+	return jsonobj.AppendString(make([]byte, 0, len(f.text)+strings.Count(f.text, `"`)+2), f.text)
 }

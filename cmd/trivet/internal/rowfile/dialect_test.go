@@ -129,7 +129,7 @@ func TestCSVExportLoadsUnchangedAfterASpreadsheetResavesIt(t *testing.T) {
 		for _, name := range columns {
 			require.NoError(t, w.Columns.Add(name))
 		}
-		w.MarkHeader = w.NeedsMarks(row)
+		w.MarkHeader = true
 		require.NoError(t, w.Begin())
 		require.NoError(t, w.Write(row))
 		require.NoError(t, w.Out.Flush())

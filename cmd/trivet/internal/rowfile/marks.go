@@ -5,8 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"trivet/cmd/trivet/internal/jsonobj"
 )
 
 // A spreadsheet changes text that looks like a formula, number or date, even if it is quoted. The format
@@ -29,11 +27,11 @@ const numeric = `(?:[\p{Nd}\s\pZ\p{Sc}.,:/%()+−-]|e|[ap]m?|(?:jan|feb|mar|apr|
 // already starts with textMark.
 var reinterpreted = regexp.MustCompile(`(?i)^(?:['\t\r\n]|[\s\pZ]*(?:[=+@#＝＋－＠-]|(?:true|false)\s*$)|` + numeric + `\p{Nd}(?:T\p{Nd})?` + numeric + `Z?$)`)
 
-// needsMark reports whether a JSON value is text that a spreadsheet would change, or a number whose whole part it
-// would round. A long fraction stays a number, so that it can be summed.
-func needsMark(value []byte) bool {
-	if value[0] == '"' {
-		return reinterpreted.MatchString(jsonobj.Unquote(value))
+// hasLongWholePart reports whether a JSON value is a number whose whole part a spreadsheet would round. Such a number
+// gets a mark. A long fraction stays a number, so that it can be summed.
+func hasLongWholePart(value []byte) bool {
+	if len(value) <= spreadsheetDigits || !isNumber(value) {
+		return false
 	}
 	whole := value
 	if end := bytes.IndexAny(value, ".eE"); end >= 0 {

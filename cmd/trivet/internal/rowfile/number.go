@@ -37,12 +37,14 @@ type numberParser struct {
 	inferred byte
 }
 
-func (p *numberParser) parse(text string, integer bool) (string, error) {
+func (p *numberParser) parse(text string, integer bool) (_ string, err error) {
 	text, negative := cutSign(normalizeNumber.Replace(text))
 	text, exponentText, scientific := strings.Cut(text, "e")
-	exponent, err := strconv.ParseInt(exponentText, 10, 16)
-	if scientific && err != nil {
-		return "", errNotANumber
+	var exponent int64
+	if scientific {
+		if exponent, err = strconv.ParseInt(exponentText, 10, 16); err != nil {
+			return "", errNotANumber
+		}
 	}
 	mark := p.mark
 	if mark == 0 {

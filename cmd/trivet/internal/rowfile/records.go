@@ -93,6 +93,9 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 	var quoted, open, escaped bool
 	r.text = r.text[:0]
 	for {
+		if open || !quoted && !escaped && len(r.text) > 0 {
+			*budget -= r.readOrdinary(open)
+		}
 		c, err := r.in.ReadByte()
 		if *budget--; *budget < 0 {
 			return true, fmt.Errorf("line %d: the row exceeds %d MiB: check for a missing closing quote%s", rec.line, maxRowBytes>>20, r.quoteAdvice())
@@ -134,6 +137,23 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 			r.text, escaped = append(r.text, c), c == '\\' && r.dialect == Copy
 		}
 	}
+}
+
+// readOrdinary appends the buffered bytes that have no special meaning in the middle of a field, and returns their
+// number. It only saves time: readField handles any byte that it leaves.
+func (r *recordReader) readOrdinary(inQuotes bool) int {
+	end := r.separator
+	if inQuotes {
+		end = '"'
+	}
+	b, _ := r.in.Peek(r.in.Buffered())
+	n := 0
+	for n < len(b) && b[n] != end && b[n] != '\n' && b[n] != '\r' && b[n] != '\\' {
+		n++
+	}
+	r.text = append(r.text, b[:n]...)
+	_, _ = r.in.Discard(n)
+	return n
 }
 
 // quoteAdvice returns advice to append to an error about quotes. It is empty unless the separator is a tab,

@@ -10,7 +10,9 @@ import (
 	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
+
 	"golang.org/x/text/encoding/charmap"
+	"trivet/cmd/trivet/internal/jsonobj"
 )
 
 // read returns a line for each row and warning, followed by the error. The key defaults to u/{id}.
@@ -210,7 +212,8 @@ func TestFastAndSlowPathsReadAJSONLineAlike(t *testing.T) {
 
 func TestCellsThatASpreadsheetWouldConvertGetALeadingApostrophe(t *testing.T) {
 	cell := func(value string) string {
-		return string(new(Writer).appendCell(nil, []byte(value), needsMark([]byte(value))))
+		w := Writer{Format: SpreadsheetCSV}
+		return string(w.appendLine(nil, []jsonobj.Member{{Value: []byte(value)}}, false))
 	}
 	for _, text := range []string{"=1+1", " =A1", "+49 30", "-x", "@a", "01067", "1e5", "1/2", "SEPT2", "3:00 PM", "2026-01-02", "$5", "True", "'a", "#N/A",
 		"１２", "٣", "−5", "2026-01-02T03:04:05Z"} {

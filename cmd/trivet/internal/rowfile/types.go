@@ -81,7 +81,7 @@ func (c *converter) typed(t Type, m jsonobj.Member) ([]byte, error) {
 		return fmt.Append(nil, b), nil
 	case Time, Date:
 		instant, err := c.parseTime(text, t)
-		return jsonobj.AppendString(nil, instant.UTC().Format(time.RFC3339Nano)), err
+		return append(instant.UTC().AppendFormat(append(make([]byte, 0, 32), '"'), time.RFC3339Nano), '"'), err
 	}
 	value, err := jsonobj.Compact([]byte(text))
 	if err != nil && text[0] == '{' && !strings.Contains(text, `":`) {

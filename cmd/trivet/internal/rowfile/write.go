@@ -6,12 +6,12 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/jsondoc"
 )
 
 // The columns that an export adds to a document's fields. Read leaves them out of the documents.
@@ -47,12 +47,13 @@ func (w *Writer) wantsWholeValues() bool {
 		!slices.ContainsFunc(w.Columns.names, func(name string) bool { return !isReserved(name) })
 }
 
-// Fields returns the row that represents a pair.
-func (w *Writer) Fields(p kvfile.Pair) []jsonobj.Member {
+// Fields returns the row that represents a pair. The next call reuses the row.
+func (w *Writer) Fields(p kvfile.Pair) (row []jsonobj.Member) {
+	defer func() { w.row = row }()
 	text := func(name, value string) jsonobj.Member {
-		return jsonobj.Member{Name: name, Value: jsonobj.AppendString(nil, value)}
+		return jsonobj.Member{Name: name, Value: jsonobj.AppendString(make([]byte, 0, len(value)+2), value)}
 	}
-	row := append(make([]jsonobj.Member, 0, 16), text(KeyColumn, string(p.Key)))
+	row = append(w.row[:0], text(KeyColumn, string(p.Key)))
 	if w.needsBase64(p.Key, Key64Column) {
 		row[0].Value = null
 		row = append(row, text(Key64Column, base64.StdEncoding.EncodeToString(p.Key)))
@@ -63,11 +64,9 @@ func (w *Writer) Fields(p kvfile.Pair) []jsonobj.Member {
 	if p.TTL > 0 {
 		row = append(row, text(TTLColumn, p.TTL.String()))
 	}
-	if document := jsonobj.Document(p.Value); document != nil && document[0] == '{' && utf8.Valid(p.Value) && !w.wantsWholeValues() {
-		all := jsonobj.AppendMembers(row, document)
-		if !slices.ContainsFunc(all[len(row):], func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
-			return all
-		}
+	if document, members := w.splitter.Split(p.Value); document != nil && !w.wantsWholeValues() &&
+		!slices.ContainsFunc(members, func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
+		return append(row, members...)
 	}
 	if w.needsBase64(p.Value, Value64Column) {
 		return append(row, text(Value64Column, base64.StdEncoding.EncodeToString(p.Value)))
@@ -116,7 +115,16 @@ func (c *Columns) Has(name string) bool {
 	return ok
 }
 
-// A Writer writes rows. The caller must call Begin first, and flush Out.
+// find returns the position of a name. It tries guess first, because most rows have their fields in column order.
+func (c *Columns) find(name string, guess int) (position int, ok bool) {
+	if guess < len(c.names) && c.names[guess] == name {
+		return guess, true
+	}
+	position, ok = c.position[name]
+	return position, ok
+}
+
+// A Writer writes rows. The caller must call Begin before Write and WriteDraft, and flush Out.
 type Writer struct {
 	Out    *bufio.Writer
 	Format Format
@@ -124,8 +132,7 @@ type Writer struct {
 	Columns Columns
 	// Selected makes Write drop the fields that are not in Columns, instead of failing.
 	Selected bool
-	// MarkHeader marks the first name in the header. Unless Selected is set, the caller must set it if
-	// NeedsMarks is true for any row.
+	// MarkHeader marks the first name in the header. AppendDraft sets it if a cell needs a mark.
 	MarkHeader bool
 	// Marked counts the cells that were marked as text, and Inexact the unmarked numbers that a spreadsheet
 	// would round.
@@ -133,12 +140,20 @@ type Writer struct {
 
 	cells []jsonobj.Member // the current row, in column order
 	used  []bool
-	line  []byte
+	// hasTTL is set if a draft has a cell for TTLColumn.
+	hasTTL bool
+	// reinterpreted is nil until it is needed.
+	reinterpreted *matcher
+
+	// These buffers are reused for each row or cell.
+	splitter       jsonobj.Splitter
+	row            []jsonobj.Member
+	line, unquoted []byte
 }
 
 // Begin writes the header, if the format has one.
 func (w *Writer) Begin() error {
-	w.used = make([]bool, len(w.Columns.names))
+	w.used, w.cells = make([]bool, len(w.Columns.names)), nil
 	for _, name := range w.Columns.names {
 		w.cells = append(w.cells, jsonobj.Member{Name: name, Value: jsonobj.AppendString(nil, name)})
 	}
@@ -149,21 +164,36 @@ func (w *Writer) Begin() error {
 		_, _ = w.Out.WriteString(byteOrderMark) // the next write returns the error again
 		w.MarkHeader = w.MarkHeader || !w.Selected && slices.ContainsFunc(w.cells, w.marks)
 	}
+	marked := w.Marked
 	err := w.writeLine(w.cells, w.MarkHeader)
-	w.Marked = 0
+	w.Marked = marked
 	return err
-}
-
-// NeedsMarks reports whether any cell of a row returned by [Writer.Fields] needs a mark. It may be called before
-// Begin.
-func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
-	return slices.ContainsFunc(row, w.marks)
 }
 
 // marks reports whether a cell gets a mark. An empty string in ValueColumn needs one, because an empty cell
 // there means that the row is a document.
 func (w *Writer) marks(m jsonobj.Member) bool {
-	return w.Format == SpreadsheetCSV && (needsMark(m.Value) || m.Name == ValueColumn && string(m.Value) == `""`)
+	switch {
+	case w.Format != SpreadsheetCSV:
+		return false
+	case m.Value[0] != '"':
+		return hasLongWholePart(m.Value)
+	case w.reinterpreted == nil:
+		w.reinterpreted = newMatcher(reinterpreted)
+	}
+	return w.reinterpreted.match(w.text(m.Value)) || m.Name == ValueColumn && string(m.Value) == `""`
+}
+
+// text returns the text of a JSON string, or the literal of any other value. It is valid until the next call.
+func (w *Writer) text(value []byte) []byte {
+	switch {
+	case value[0] != '"':
+		return value
+	case bytes.IndexByte(value, '\\') < 0:
+		return value[1 : len(value)-1]
+	}
+	w.unquoted = jsondoc.AppendUnquoted(w.unquoted[:0], value)
+	return w.unquoted
 }
 
 // Write writes a row returned by [Writer.Fields].
@@ -174,8 +204,8 @@ func (w *Writer) Write(row []jsonobj.Member) error {
 	for i := range w.cells {
 		w.cells[i].Value = nil
 	}
-	for _, m := range row {
-		if i, ok := w.Columns.position[m.Name]; ok {
+	for guess, m := range row {
+		if i, ok := w.Columns.find(m.Name, guess); ok {
 			w.cells[i].Value = m.Value
 		} else if !w.Selected {
 			return fmt.Errorf("the field %.60q was added during the export: repeat it, or use --columns", m.Name)
@@ -202,9 +232,14 @@ func (w *Writer) Unused() []string {
 
 // writeLine writes a row, or the header. markFirst marks the first cell even if it needs no mark.
 func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
-	b, end := w.line[:0], "\n"
+	w.line = append(w.appendLine(w.line[:0], row, markFirst), '\n')
+	_, err := w.Out.Write(w.line)
+	return err
+}
+
+func (w *Writer) appendLine(b []byte, row []jsonobj.Member, markFirst bool) []byte {
 	if w.Format == JSONLines {
-		b, end = append(b, '{'), "}\n"
+		b = append(b, '{')
 	}
 	for i, m := range row {
 		if i > 0 {
@@ -216,24 +251,30 @@ func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
 			b = w.appendCell(b, m.Value, markFirst && i == 0 || w.marks(m))
 		}
 	}
-	w.line = append(b, end...)
-	_, err := w.Out.Write(w.line)
-	return err
+	if w.Format == JSONLines {
+		b = append(b, '}')
+	}
+	return b
 }
 
 func (w *Writer) appendCell(b, value []byte, mark bool) []byte {
-	text := jsonobj.Unquote(value)
 	switch first := value[0]; {
 	case first == 'n':
 		return b
 	case mark:
 		w.Marked++
-		text = textMark + text
+		b = append(b, `"`+textMark...)
 	case first != '"' && first != '{' && first != '[':
 		if w.Format == SpreadsheetCSV && isLongNumber(value) {
 			w.Inexact++
 		}
 		return append(b, value...)
+	default:
+		b = append(b, '"')
 	}
-	return append(append(append(b, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
+	text := w.text(value)
+	for quote := bytes.IndexByte(text, '"'); quote >= 0; quote = bytes.IndexByte(text, '"') {
+		b, text = append(append(b, text[:quote+1]...), '"'), text[quote+1:]
+	}
+	return append(append(b, text...), '"')
 }
