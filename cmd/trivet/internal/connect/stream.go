@@ -34,6 +34,8 @@ type Stream struct {
 	// Timeout limits the time without progress, excluding the time that visit takes.
 	Timeout time.Duration
 	Prefix  string
+	// Span, if set, replaces Prefix, and leaves out the values.
+	Span *Span
 	// At is the revision to read; 0 for the current one.
 	At uint64
 
@@ -41,6 +43,12 @@ type Stream struct {
 	Revision, Total, Done uint64
 
 	after, cluster string
+}
+
+// A Span selects up to Limit keys from First to Last.
+type Span struct {
+	First, Last string
+	Limit       uint64
 }
 
 // Each calls visit for every item in key order. If Each returns nil, no item was missed or repeated.
@@ -72,6 +80,11 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 	silence := time.AfterFunc(s.Timeout, func() { cancel(ErrNoResponse) })
 	defer silence.Stop()
 	q := url.Values{"prefix": {s.Prefix}, "expiry": {"true"}}
+	if span := s.Span; span != nil {
+		q = url.Values{
+			"start": {span.First}, "end": {span.Last + "\x00"}, "limit": {strconv.FormatUint(span.Limit-s.Done, 10)}, "expiry": {"true"}, "keys_only": {"true"},
+		}
+	}
 	if s.Done > 0 {
 		q.Set("after", s.after)
 		q.Set("revision", strconv.FormatUint(s.Revision, 10))

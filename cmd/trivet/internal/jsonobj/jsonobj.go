@@ -50,12 +50,12 @@ func Document(text []byte) []byte {
 	if !jsondoc.Valid(text) {
 		return nil
 	}
-	return appendCompact(make([]byte, 0, len(text)), text)
+	return withoutSpace(text)
 }
 
-// appendCompact appends valid JSON without its whitespace. out may be text[:0].
-func appendCompact(out, text []byte) []byte {
-	from := 0
+// withoutSpace returns a copy of valid JSON without its whitespace.
+func withoutSpace(text []byte) []byte {
+	out, from := make([]byte, 0, len(text)), 0
 	for at := 0; at < len(text); at++ {
 		if c := text[at]; c == '"' {
 			at = stringEnd(text, at) - 1
@@ -120,7 +120,12 @@ type Splitter struct {
 // Split returns a compact copy of text and its members, or nil if text is not a valid document or not an object.
 // The next call reuses the list of members.
 func (s *Splitter) Split(text []byte) (document []byte, members []Member) {
-	document, members = bytes.Clone(bytes.TrimSuffix(text, []byte("\r"))), s.members[:0]
+	return s.SplitShared(bytes.Clone(bytes.TrimSuffix(text, []byte("\r"))))
+}
+
+// SplitShared is like Split, but its results share the memory of text if that is compact.
+func (s *Splitter) SplitShared(text []byte) (document []byte, members []Member) {
+	document, members = text, s.members[:0]
 	switch {
 	case !s.parsed.Parse(document) || s.parsed.Get(nil)[0] != '{':
 		return nil, nil
@@ -133,7 +138,7 @@ func (s *Splitter) Split(text []byte) (document []byte, members []Member) {
 			}
 		}
 	default:
-		document = appendCompact(document[:0], document)
+		document = withoutSpace(text)
 		members = AppendMembers(members, document)
 	}
 	s.members = members

@@ -3,9 +3,11 @@ package loadcmd
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
 )
@@ -74,6 +76,44 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 		return nil
 	}
 	return errDiffers
+}
+
+// renewTogether restarts TTLs in one transaction, and reports which pairs need no reconcile. It saves a request for
+// each lease if the keys are neighbors in the cluster, as those of a sorted file are. gets has the key of each pair.
+func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets []client.OpResult) (renewed []bool) {
+	renewed = make([]bool, len(group))
+	var keys []string
+	candidates := map[uint64]int{} // the index of a pair, by its key's lease
+	for i, p := range group {
+		if item := gets[i].Get.Item; p.TTL > 0 && item.Lease != 0 && jsonobj.Equal(p.Value, item.Value) {
+			keys, candidates[item.Lease] = append(keys, item.Key), i
+		}
+	}
+	if len(keys) < 2 || l.streamFailed.Load() {
+		return renewed
+	}
+	txn, touches, stream := l.c.Txn(), 0, l.source
+	stream.Span = &connect.Span{First: slices.Min(keys), Last: slices.Max(keys), Limit: 2 * groupRows}
+	streaming, cancel := context.WithTimeout(ctx, stream.Timeout/2) // a stream waits longer for a silent member than the client does
+	defer cancel()
+	err := stream.Each(streaming, func(it connect.StreamedItem) error {
+		i, ok := candidates[it.Lease]
+		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] {
+			txn.If(client.Unchanged(gets[i].Get.Item)).Then(client.OpTouch(string(group[i].Key)))
+			renewed[i] = true
+			touches++
+		}
+		return nil
+	})
+	if err != nil {
+		l.streamFailed.Store(true)
+	} else if touches > 0 {
+		if res, err := txn.Commit(ctx); err == nil && res.Succeeded {
+			return renewed
+		}
+	}
+	clear(renewed) // reconcile finds out what is wrong, and may touch a key again
+	return renewed
 }
 
 func failedCondition(err error) bool { return errors.Is(err, client.ErrConflict) && !rejectsRow(err) }

@@ -10,6 +10,8 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/kvfile"
 )
 
 func TestALoadCanBeRepeatedButReplacesNothingWithoutMerge(t *testing.T) {
@@ -91,4 +93,27 @@ func TestAnInputWithoutRowsIsRefusedInEveryMode(t *testing.T) {
 		s.load(0, "id,n\n", "--key u/{id} "+mode) // the header shows that the export ran
 		require.Contains(t, s.load(cli.ExitUsage, "id,n\n1,2\n", "--key u/{id} --prefix u/* "+mode), "no wildcards")
 	}
+}
+
+func TestOnlyKeysWithTheValueAndTTLOfTheirRowsAreRenewedTogether(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("a", "v", client.WithTTL(time.Hour))
+	s.put("b", "v", client.WithTTL(2*time.Hour))
+	s.put("c", "newer", client.WithTTL(time.Hour))
+	s.put("d", "v", client.WithExpiresAt(time.Now().Add(time.Hour)))
+	s.put("e", "v")
+	s.put("g\xff", "v", client.WithTTL(time.Hour))
+	var group []kvfile.Pair
+	gets := s.Txn()
+	for _, key := range []string{"g\xff", "a", "b", "c", "d", "e", "f"} {
+		group = append(group, kvfile.Pair{Key: []byte(key), Value: []byte("v"), TTL: time.Hour})
+		gets.Then(client.OpGet(key))
+	}
+	res, err := gets.Commit(t.Context())
+	require.NoError(t, err)
+	l := fileLoad{c: s.Client, source: connect.Stream{Endpoints: s.cluster.Endpoints(), Timeout: time.Minute}}
+	require.Equal(t, []bool{true, true, false, false, false, false, false}, l.renewTogether(t.Context(), group, res.Results))
+
+	s.put("a", "newer", client.WithLease(res.Results[1].Get.Item.Lease))
+	require.NotContains(t, l.renewTogether(t.Context(), group, res.Results), true, "a key has changed since it was read")
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,6 +75,8 @@ type fileLoad struct {
 	hasJobs bool
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool
+	// streamFailed is set once a stream of TTLs has failed, so that later groups do not wait for one.
+	streamFailed atomic.Bool
 	// held limits the size of the values waiting to be written.
 	held  *semaphore.Weighted
 	count loadCounts

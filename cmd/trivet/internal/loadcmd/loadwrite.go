@@ -217,7 +217,11 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 	}
 	switch {
 	case err == nil && someExist:
+		renewed := l.renewTogether(ctx, group, res.Results)
 		concurrently(func(i int) error {
+			if renewed[i] {
+				return nil
+			}
 			if got := res.Results[i].Get; got.Found {
 				if err := l.reconcile(ctx, group[i], got.Item); err != errKeyChanged {
 					return err

@@ -65,7 +65,7 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	c.rowLine = line
 	size := 2
 	for i, m := range members {
-		if c.omits(m.Name) {
+		if source != nil && c.omits(m.Name) {
 			source = nil
 		}
 		if t, typed := c.types[m.Name]; typed {

@@ -38,7 +38,10 @@ type numberParser struct {
 }
 
 func (p *numberParser) parse(text string, integer bool) (_ string, err error) {
-	text, negative := cutSign(normalizeNumber.Replace(text))
+	if !allDigits(text) {
+		text = normalizeNumber.Replace(text)
+	}
+	text, negative := cutSign(text)
 	text, exponentText, scientific := strings.Cut(text, "e")
 	var exponent int64
 	if scientific {

@@ -64,7 +64,7 @@ func (w *Writer) Fields(p kvfile.Pair) (row []jsonobj.Member) {
 	if p.TTL > 0 {
 		row = append(row, text(TTLColumn, p.TTL.String()))
 	}
-	if document, members := w.splitter.Split(p.Value); document != nil && !w.wantsWholeValues() &&
+	if document, members := w.splitter.SplitShared(p.Value); document != nil && !w.wantsWholeValues() &&
 		!slices.ContainsFunc(members, func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
 		return append(row, members...)
 	}
