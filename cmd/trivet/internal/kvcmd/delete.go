@@ -29,7 +29,8 @@ not have to wait long for. Keys that are written meanwhile may remain. If it is
 interrupted, run it again.
 
 The exit status is 1 if the key does not exist, or if --if-revision or --guard
-fails. A prefix that matches no keys is not an error, unless it ends in *.`,
+fails. A prefix that matches no keys is not an error, unless it ends in
+a star.`,
 		Example: `  trivet delete greeting
   trivet delete greeting --if-revision 7
   trivet delete --prefix carts/
