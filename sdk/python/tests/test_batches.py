@@ -254,6 +254,12 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(client.add(self.key), client.add(self.key))
         self.assertEqual(self.direct.get(self.key).value, 2)
 
+    async def test_only_calls_whose_trace_is_not_sampled_share_a_request(self) -> None:
+        on_batch, flags = mock.Mock(side_effect=lambda _, forward: forward()), ["00", "01", "00", "01"]
+        client = self.client(on_batch, traceparent=lambda: f"00-{'a' * 32}-{'b' * 16}-{flags.pop()}")
+        await asyncio.gather(*map(client.get, "abcd"))
+        self.assertEqual([op["key"] for op in on_batch.call_args.args[0]["ops"]], ["b", "d"])
+
     async def test_queries_go_alone_after_a_member_has_not_known_their_operation(self) -> None:
         problem = {"code": "bad_request", "outcome": "not_applied", "detail": 'ops[0]: unknown field "index"'}
         refuse = mock.Mock(return_value=(400, {}, json.dumps(problem).encode()))
@@ -275,7 +281,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         sizes, client = list[int](), self.client(on_batch)
         self.direct.put("large", "x" * 100_000)
         for key, delay in (("large", 0), ("missing", 1)):
-            while await burst("missing") < 31:  # the first call may go alone
+            while await burst("missing") < 28:  # the first calls may go alone
                 pass
             with mock.patch("trivet._batcher.monotonic", lambda d=delay: time.monotonic() + d * len(sizes)):
                 await burst(key)

@@ -15,6 +15,7 @@ from ._http import Response
 from ._runtime import TICK, Runtime
 
 MAX_CALLS = 32  # larger batches save little, and the member would idle while the client prepares the next
+FEW = 4  # with fewer requests in flight, a call rarely finds others
 MAX_BYTES = 128 * 1024  # keeps a request within the usual body limit of proxies
 RESPONSE_BYTES = 256 * 1024  # batches shrink until their responses have about this size
 LONGEST_BATCH = 0.75  # they also shrink if one takes longer than this, or than a third of its callers' time
@@ -49,7 +50,7 @@ class Batcher:
 
     def gathers(self, gate: Gate, now: float) -> bool:
         """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
-        likely = (self._crowded or not gate.is_idle()) if self._runtime.has_turns else not gate.has_room()
+        likely = (self._crowded or gate.in_flight() >= FEW) if self._runtime.has_turns else not gate.has_room()
         return likely and self._limit > 1 and now >= self._unsupported_until
 
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:

@@ -103,7 +103,7 @@ export class Api {
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
     const batcher = write ? this.#batchers.writes : options.op === 'query' ? this.#batchers.queries : this.#batchers.reads;
-    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, operationOf(call, options), began), write));
+    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, batcher.gathers(began) ? operationOf(call, options) : undefined, began), write));
   }
 
   /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */

@@ -14,6 +14,8 @@ const exitTime = 3000;
 const deniedFor = 60_000;
 /** The least time for which a suspect excludes other suspects. */
 const leastIsolation = 15_000;
+/** The reason with which a job's internal signals are aborted. The default one costs a stack trace. */
+const over = 'over';
 
 /** @type {(signal: AbortSignal) => Promise<unknown>} */
 const aborted = (signal) => new Promise((resolve) => (signal.aborted ? resolve(true) : signal.addEventListener('abort', resolve, { once: true })));
@@ -217,7 +219,7 @@ export class Worker {
       this.#freeSlot(delivery);
       await predecessor;
     } finally {
-      finished.abort();
+      finished.abort(over);
       this.#handling.signal.removeEventListener('abort', shutdown);
     }
   }
@@ -238,7 +240,7 @@ export class Worker {
     } catch (error) {
       throw cancel.signal.aborted && !(error instanceof PermanentError) ? cancel.signal.reason : error;
     } finally {
-      returned.abort();
+      returned.abort(over);
     }
   }
 

@@ -149,7 +149,6 @@ test('a call that is deferred, aborted or out of time leaves the others of its b
     return defer(batch, forward, (op) => op.key !== key && !open);
   };
   const client = await proxied(t, onBatch, { onCall: (call) => reports.push(call) });
-  await client.put(key, 0);
   const [quick, aborted, expired, patient] = [
     client.add(key),
     client.add(`${key}/aborted`, 1, { signal: stop.signal }),
@@ -166,7 +165,7 @@ test('a call that is deferred, aborted or out of time leaves the others of its b
   assert.deepEqual(await direct.getMany([`${key}/aborted`, `${key}/expired`]), [undefined, undefined]);
   assert.deepEqual([sizes[0], sizes.at(-1), reports.at(-1).failedAttempts > 0], [4, 1, true]);
   const reported = reports.map(({ op, error }) => `${op} ${error?.code}`).sort();
-  assert.deepEqual(reported, ['add aborted', 'add unavailable', 'add undefined', 'add undefined', 'put undefined']);
+  assert.deepEqual(reported, ['add aborted', 'add unavailable', 'add undefined', 'add undefined']);
 });
 
 test('a write that is aborted after its batch was sent has an unknown outcome', async (t) => {
@@ -192,6 +191,15 @@ test('the writes of a batch fail if its session has expired, and later ones get 
   await Promise.all([1, 2].map(() => assert.rejects(client.add(key), refusal)));
   await Promise.all([client.add(key), client.add(key)]);
   assert.equal((await direct.get(key)).value, 2);
+});
+
+test('only calls whose trace is not sampled share a request', async (t) => {
+  const sizes = [];
+  const flags = ['00', '01', '00', '01'];
+  const traceparent = () => `00-${'a'.repeat(32)}-${'b'.repeat(16)}-${flags.pop()}`;
+  const client = await proxied(t, ({ ops }, forward) => sizes.push(ops.length) && forward(), { traceparent });
+  await Promise.all([...'abcd'].map((key) => client.get(key)));
+  assert.equal(sizes[0], 2);
 });
 
 test('queries go alone after a member has not known their operation', async (t) => {
@@ -228,7 +236,7 @@ test('batches shrink for large values and a slow cluster, and grow again', async
     ['large', 0],
     ['missing', 1000],
   ]) {
-    while ((await burst('missing')) < 32);
+    while ((await burst('missing')) < 28);
     delay = ms;
     await burst(key);
     assert.ok((await burst(key)) <= 16, key);

@@ -134,7 +134,8 @@ test('concurrent queries share a request', async (t) => {
   t.after(() => client.close());
   await client.put('bookings/green', { room: 'green', end: at(0) });
   const query = (room) => client.queryPage('bookings', { equal: [room] });
-  const alone = [await query('green'), await query('none')];
+  const alone = [];
+  for (const room of ['green', 'none']) alone.push(await trivet.queryPage('bookings', { equal: [room] }));
   const sent = t.mock.method(Transport.prototype, 'send').mock;
   assert.deepEqual(await Promise.all(['green', 'none'].map(query)), alone);
   assert.equal(sent.callCount(), 1);

@@ -254,8 +254,9 @@ describe('the session store', { timeout: 120_000 }, () => {
 
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
-    await Promise.all([store.set('a', { ...ann }), client.close()]);
+    await Promise.all([store.set('a', { ...ann }), store.set('b', { ...ann }), store.destroy('b'), client.close()]);
     assert.ok(await trivet.get(`${prefix}a`));
+    assert.equal(await trivet.get(`${prefix}b`), undefined);
   });
 });
 
