@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"encoding/json"
 	"math"
 	"net/http"
@@ -168,14 +169,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 		return c.overloaded(refusedRequests, "too many concurrent activity requests")
 	}
 	defer s.activities.Release(c.name(), 1)
-	// An event is a change from the preceding samples, so fetch those too.
-	from := since - min(since, uint64(eventContext.Milliseconds()))
-	// Omit the newest samples. Other members may not have taken theirs yet, and the client will not ask for
-	// that time again.
-	settled := uint64(time.Now().Add(-activityStep / 2).UnixMilli())
-	members := s.node.Activity(c.begin(), from)
-	members[s.node.ID()] = s.activity.after(from)
-	doc, stored := sumUp(members, since, settled), s.node.Store().Stats()
+	doc, stored := s.activitySince(c.begin(), since), s.node.Store().Stats()
 	doc.Stored = storedNow{stored.Quota(), stored.Bytes - stored.RetryBytes, stored.Leases, stored.Locks, stored.Sessions}
 	body, err := json.Marshal(doc)
 	if err != nil {
@@ -183,6 +177,18 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	}
 	c.respond(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
+}
+
+// activitySince aggregates all members' samples after a time in milliseconds.
+func (s *Server) activitySince(ctx context.Context, since uint64) *activityDocument {
+	// An event is a change from the preceding samples, so fetch those too.
+	from := since - min(since, uint64(eventContext.Milliseconds()))
+	// Omit the newest samples. A member may take its own up to a step late, and the client will not ask for
+	// that time again.
+	settled := uint64(time.Now().Add(-activityStep).UnixMilli())
+	members := s.node.Activity(ctx, from)
+	members[s.node.ID()] = s.activity.after(from)
+	return sumUp(members, since, settled)
 }
 
 // quantile returns the q-quantile in milliseconds, interpolated linearly within its bucket, or nil if the

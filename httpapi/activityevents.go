@@ -64,11 +64,16 @@ type stepSamples = map[string]*trivetpb.ActivitySample
 func eventsIn(all []uint64, times map[uint64]stepSamples) (events []activityEvent) {
 	reachable := map[string]bool{}
 	leaders := leaderHistory{earliestTerm: math.MaxUint64, began: map[string]bool{}}
+	onlySilenceBefore := false
 	for _, t := range all {
 		verdicts := reachability(times[t])
 		for _, id := range slices.Sorted(maps.Keys(verdicts)) {
 			// The first verdict on a member is no event, because that state may have begun earlier.
-			if was, known := reachable[id]; known && was != verdicts[id] {
+			was, known := reachable[id]
+			if !known && onlySilenceBefore {
+				was, known = true, true
+			}
+			if known && was != verdicts[id] {
 				kind := "back"
 				if was {
 					kind = "gone"
@@ -77,6 +82,7 @@ func eventsIn(all []uint64, times map[uint64]stepSamples) (events []activityEven
 			}
 			reachable[id] = verdicts[id]
 		}
+		onlySilenceBefore = leaderListsOnlySilence(times[t])
 		if event, ok := leaders.advance(times[t]); ok {
 			event.T = t
 			events = append(events, event)
@@ -86,15 +92,30 @@ func eventsIn(all []uint64, times map[uint64]stepSamples) (events []activityEven
 }
 
 // reachability returns whether most witnesses could reach each member, and omits a member if they are evenly
-// split. So a member that is cut off cannot blame the others.
+// split. If any member knows a leader, those that know none are no witnesses, so members that are cut off cannot
+// blame the others, however many replicas are among them.
 func reachability(samples stepSamples) map[string]bool {
+	led := false
+	for _, s := range samples {
+		led = led || s.Leads || s.Leader != ""
+	}
 	votes := map[string]int{}
 	for _, s := range samples {
+		if led && s.Leaderless {
+			continue
+		}
 		for _, id := range s.Heard {
 			votes[id]++
 		}
 		for _, id := range s.Silent {
 			votes[id]--
+		}
+	}
+	// Members of older releases do not list whom they have heard.
+	onlySilence := leaderListsOnlySilence(samples)
+	for id, s := range samples {
+		if _, mentioned := votes[id]; !mentioned && (onlySilence || s.Leads) {
+			votes[id] = 1
 		}
 	}
 	verdicts := map[string]bool{}
@@ -104,6 +125,16 @@ func reachability(samples stepSamples) map[string]bool {
 		}
 	}
 	return verdicts
+}
+
+// leaderListsOnlySilence reports whether the leader is of an older release, and so has heard those that it omits.
+func leaderListsOnlySilence(samples stepSamples) bool {
+	for _, s := range samples {
+		if s.Leads && s.Leader == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // leaderHistory follows the leadership from step to step.
@@ -145,7 +176,11 @@ func (h *leaderHistory) advance(samples stepSamples) (activityEvent, bool) {
 	if now.Term < h.term || now.Node == "" || now.Term == h.term && !h.outage {
 		return activityEvent{}, false
 	}
-	switch own := samples[now.Node]; {
+	own := samples[now.Node]
+	if own != nil && !own.Leads && own.Term <= now.Term {
+		return activityEvent{}, false // the leader took its sample before it won, and its next one has the cause
+	}
+	switch {
 	case now.Node == h.leader:
 		now.Cause = "reelection"
 	case own.GetHandedOver():

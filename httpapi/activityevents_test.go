@@ -4,8 +4,10 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/trivetpb"
@@ -43,10 +45,11 @@ func TestActivityCallsAMemberSilentAfterARefusalOrSeveralMissedProbes(t *testing
 	}
 }
 
-// witnessed returns the samples of a history. In each step, a word stands for the members that can reach each other,
-// and members in no word are down. Members are letters. The leader is in upper case, and follows a > if the
-// leadership was transferred to it.
-func witnessed(steps ...string) map[string][]*trivetpb.ActivitySample {
+// witnessed returns the samples of a history, whose steps are separated by commas. In each step, a word stands for the
+// members that can reach each other, and members in no word are down. Members are letters. The leader is in upper case,
+// and follows a > if the leadership was transferred to it.
+func witnessed(history string) map[string][]*trivetpb.ActivitySample {
+	steps := strings.Split(history, ",")
 	members := map[string][]*trivetpb.ActivitySample{}
 	term, before := uint64(1), ""
 	for i, step := range steps {
@@ -85,11 +88,75 @@ func TestActivityEventsMatchTheFaults(t *testing.T) {
 		"Abc,a>Bc":           "leads b transfer",
 		"Abcde,Abc de,Abcde": "gone d, gone e, back d, back e",
 		"Abc,Ab c,Abc":       "gone c, back c",
+		// The replicas c, d and e outnumber the voters, and are cut off from them.
+		"Abcde,Ab cde,Abcde": "gone c, gone d, gone e, back c, back d, back e",
 	} {
-		var got []string
-		for _, e := range sumUp(witnessed(strings.Split(history, ",")...), 0, 100).Events {
-			got = append(got, strings.TrimSpace(e.Kind+" "+e.Node+" "+e.Cause))
-		}
-		require.Equal(t, want, strings.Join(got, ", "), history)
+		assert.Equal(t, want, eventsOf(witnessed(history)), history)
 	}
+}
+
+func eventsOf(members map[string][]*trivetpb.ActivitySample) string {
+	var events []string
+	for _, e := range sumUp(members, 0, 100).Events {
+		events = append(events, strings.TrimSpace(e.Kind+" "+e.Node+" "+e.Cause))
+	}
+	return strings.Join(events, ", ")
+}
+
+func TestActivityEventsMatchTheFaultsDuringARollingUpgrade(t *testing.T) {
+	for _, c := range []struct{ older, history, want string }{
+		{"ab", "Abc,Ab,Abc", "gone c, back c"},
+		{"ab", "Abc,Ac,Abc", "gone b, back b"},
+		{"bc", "Abc,a Bc,aBc", "gone a, leads b, back a"},
+		{"bc", "Abc,Ab,Abc", "gone c, back c"},
+	} {
+		members := witnessed(c.history)
+		for id := range strings.SplitSeq(c.older, "") {
+			for i, s := range members[id] {
+				members[id][i] = &trivetpb.ActivitySample{Time: s.Time, Term: s.Term, Leads: s.Leads}
+				if s.Leads {
+					members[id][i].Silent = s.Silent
+				}
+			}
+		}
+		assert.Equal(t, c.want, eventsOf(members), c)
+	}
+}
+
+func TestActivityKnowsTheCauseOfALeaderChangeBetweenTwoSamplesOfAStep(t *testing.T) {
+	members := witnessed("Abc,a>Bc,a>Bc")
+	members["b"][1] = &trivetpb.ActivitySample{Time: 2, Term: members["b"][0].Term, Leader: "a"}
+	require.Equal(t, "leads b transfer", eventsOf(members))
+}
+
+// slowNode is a member that takes its samples late, and whose peer takes them on time.
+type slowNode struct{ *soloNode }
+
+func (slowNode) Probe(context.Context, time.Time) map[string]raftnode.Probe {
+	time.Sleep(activityStep - time.Millisecond)
+	return nil
+}
+
+func (slowNode) Activity(context.Context, uint64) map[string][]*trivetpb.ActivitySample {
+	now := time.Now().Truncate(activityStep)
+	return map[string][]*trivetpb.ActivitySample{"n2": {
+		{Time: uint64(now.Add(-2 * activityStep).UnixMilli())}, {Time: uint64(now.Add(-activityStep).UnixMilli())}, {Time: uint64(now.UnixMilli())},
+	}}
+}
+
+// A client never asks for a step twice, so it would miss the events that only a late sample shows.
+func TestActivityServesNoStepThatMayStillGetASample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(slowNode{newSoloNode()}, Config{})
+		require.NoError(t, err)
+		go s.recordActivity()
+		time.Sleep(10 * activityStep)
+		for range 10 {
+			time.Sleep(activityStep / 10)
+			doc := s.activitySince(t.Context(), 0)
+			assert.NotNil(t, doc.Nodes["n1"].Reads[len(doc.T)-1])
+		}
+		require.NoError(t, s.Close())
+		time.Sleep(activityStep)
+	})
 }
