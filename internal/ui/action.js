@@ -8,6 +8,7 @@ import { patch } from './patch.js';
  * @typedef {object} Outcome
  * @property {'running' | 'done' | 'refused' | 'unknown'} state
  * @property {string} summary
+ * @property {string} [partial] what a failed action is known to have done
  * @property {string} [detail]
  * @property {boolean} [unavailable] whether the action failed because the cluster or a member was unavailable
  * @property {number} at
@@ -44,7 +45,7 @@ function show(next) {
     bar,
     outcome && [
       h('time', {}, clock(outcome.at)),
-      h('p', {}, [outcome.summary, outcome.detail].filter(Boolean).join(' ')),
+      h('p', {}, [outcome.summary, outcome.partial, outcome.detail].filter(Boolean).join(' ')),
       !busy() && h('button', { onclick: () => show(null) }, 'Dismiss'),
     ],
   );
@@ -77,8 +78,8 @@ export async function act(subject, verb, run) {
     show({ state: 'done', summary: `${subject} was ${verb}.`, detail: (await run(progress)) || undefined });
     return true;
   } catch (thrown) {
-    const error = /** @type {import('./types.js').Failure} */ (thrown);
-    const failure = { detail: sentence(error.message), unavailable: error.unavailable };
+    const error = /** @type {import('./types.js').Failure & { partial?: string }} */ (thrown);
+    const failure = { partial: error.partial, detail: sentence(error.message), unavailable: error.unavailable };
     if (error.outcome === 'not_applied') show({ state: 'refused', summary: `${subject} was not ${verb}.`, ...failure });
     else show({ state: 'unknown', summary: `${subject} may have been ${verb}. Check before you retry.`, ...failure });
     return false;

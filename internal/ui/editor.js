@@ -169,7 +169,8 @@ function draw() {
       'div',
       { class: 'acts' },
       h('button', { onclick: cancel }, 'Cancel'),
-      actionButton(label, { class: 'go', onclick: save }),
+      // Overwrite must not inherit the focus of Save, or a repeated Enter would press it.
+      actionButton(label, { 'data-key': label, class: 'go', onclick: save }),
     ),
   );
   patch(notice, draft.news);

@@ -46,7 +46,7 @@ function effectOfDrain(pool, instance) {
  * @param {boolean} drained
  */
 async function setDrained(pool, instance, drained) {
-  const undo = 'Press "Undo drain" to return it to service.';
+  const undo = 'Press "Undo drain" to return it to service. A restart of the instance also ends the drain.';
   if (drained && !confirm(`Drain ${instance.id}? ${effectOfDrain(pool, instance)} ${undo}`)) return;
   await act(`The drain of ${instance.id}`, drained ? 'started' : 'undone', async () => {
     await call(`${pathOf(pool.name)}/instances/${encodeURIComponent(instance.id)}/drain`, {

@@ -93,7 +93,7 @@ export function open(main) {
           const failed = results.find(r => r.status >= 400);
           if (failed) throw new Problem(failed.problem, failed.status);
         }
-      } catch (e) { throw Object.assign(e, { message: `at least ${some(retried, 'job')} had been retried, and then: ${e.message}` }); }
+      } catch (e) { throw Object.assign(e, { partial: `At least ${some(retried, 'job')} had been retried.` }); }
       return `Retried ${some(retried, 'job')} of ${visible(queue)}.`;
     }).then(refresh);
   }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 )
 
@@ -69,6 +70,20 @@ func overwriteAfterAConflict(c *cluster) {
 	p.press("Overwrite")
 	p.says("unseen")
 	require.Equal(t, "unseen", c.do("GET", "/v1/kv/"+key, ""))
+}
+
+func TestARepeatedEnterOnSaveDoesNotOverwrite(t *testing.T) {
+	c := shared(t)
+	key := c.unique("enter/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?key=" + key)
+	p.edit("mine")
+	c.do("PUT", "/v1/kv/"+key, "theirs")
+	p.run(button("Save") + `.focus()`)
+	p.do(chromedp.KeyEvent("\r"))
+	p.until(`!!` + button("Overwrite"))
+	p.do(chromedp.KeyEvent("\r"))
+	require.Contains(t, p.text(), "was not saved")
 }
 
 func TestAKeyThatEndedDuringAnEditCanBeCreatedAgain(t *testing.T) {
@@ -193,4 +208,17 @@ func TestAnEditKeepsTheKeyEvictable(t *testing.T) {
 	p.press("Overwrite")
 	p.shows("mine")
 	require.NotContains(t, c.item(key), "evictable")
+}
+
+func TestAnEditAltersNoOtherByte(t *testing.T) {
+	c := shared(t)
+	const odd = "\ufeff\n\x00\u2028<img src=x>e\u0301 \U0001F600\n"
+	key := c.unique("bytes/")
+	c.do("PUT", "/v1/kv/"+key, odd)
+	p := c.open("/ui/keys?key=" + key)
+	p.press("Edit")
+	p.run(`document.querySelector('textarea').value += 'more'`)
+	p.press("Save")
+	p.says("was saved")
+	require.Equal(t, odd+"more", c.do("GET", "/v1/kv/"+key, ""))
 }

@@ -48,6 +48,20 @@ func TestActionsWithoutALeaderSayWhyUntilItIsBack(t *testing.T) {
 	overview.says("n3 was not removed. The cluster has recovered since.")
 }
 
+func TestARecoveryKeepsTheProgressOfAnInterruptedAction(t *testing.T) {
+	c := shared(t)
+	queue := c.unique("interrupted-")
+	c.failJobs(queue, 2, "payload", "error")
+	p := c.open("/ui/queues?queue=" + queue)
+	p.yes()
+	p.lose("after=queues") // the request for the second page of dead letters
+	p.press("Retry all")
+	p.says("was not completed", "2 jobs had been retried")
+	p.run(`import('/ui/action.js').then(action => action.recovered())`)
+	p.says("The cluster has recovered since.")
+	require.Contains(t, p.text(), "2 jobs had been retried")
+}
+
 func TestADrainSaysWhatFollowsAndCanBeUndone(t *testing.T) { drainAndUndo(shared(t)) }
 
 func drainAndUndo(c *cluster) {
@@ -60,6 +74,7 @@ func drainAndUndo(c *cluster) {
 	p.press("Drain")
 	p.until(`/no partition will have an owner.*Undo drain/.test(asked[0])`)
 	p.says("The drain of a was started.")
+	require.Contains(c.t, p.text(), "A restart of the instance also ends the drain.")
 	p.press("Undo drain")
 	p.says("The drain of a was undone.", "ready")
 
