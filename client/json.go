@@ -111,17 +111,6 @@ func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
 	return nil, []byte(s)
 }
 
-func itemsOfJSON(l []itemJSON) ([]Item, error) {
-	items := make([]Item, len(l))
-	for i := range l {
-		var err error
-		if items[i], err = l[i].item(); err != nil {
-			return nil, err
-		}
-	}
-	return items, nil
-}
-
 type itemJSON struct {
 	Key            *string `json:"key"`
 	Key64          []byte  `json:"key64"`
