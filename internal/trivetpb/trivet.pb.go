@@ -9456,7 +9456,7 @@ type Hello struct {
 	// introductions is ProgressRecord.introductions of the caller.
 	Introductions []*Introduction `protobuf:"bytes,28,rep,name=introductions,proto3" json:"introductions,omitempty"`
 	// starts has the caller's latest ProgressRecord.ends, followed by its current start without a term
-	// or index. Release 0.6 and earlier omit it.
+	// or index.
 	Starts        []*Progress `protobuf:"bytes,29,rep,name=starts,proto3" json:"starts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9707,16 +9707,14 @@ type HelloReply struct {
 	Progress *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
 	// progress_notices is true if the member can report that it is still receiving or handling a request.
 	ProgressNotices bool `protobuf:"varint,32,opt,name=progress_notices,json=progressNotices,proto3" json:"progress_notices,omitempty"`
-	// admitted is true if the configuration at config_index is not older than the responder's own admission. Release 0.5
-	// and earlier omit it.
+	// admitted is true if the configuration at config_index is not older than the responder's own admission.
 	Admitted bool `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
-	// starts and terms are the responder's, as in Hello. Release 0.6 and earlier omit them.
+	// starts and terms are the responder's, as in Hello.
 	Starts []*Progress `protobuf:"bytes,34,rep,name=starts,proto3" json:"starts,omitempty"`
 	Terms  []*Progress `protobuf:"bytes,35,rep,name=terms,proto3" json:"terms,omitempty"`
 	// successor is true if the responder's cluster was recovered or restored from the caller's.
 	Successor bool `protobuf:"varint,36,opt,name=successor,proto3" json:"successor,omitempty"`
-	// starting is true while the responder could still exit because it finds a successor. Release 0.7 and earlier
-	// omit it.
+	// starting is true while the responder could still exit because it finds a successor.
 	Starting      bool `protobuf:"varint,37,opt,name=starting,proto3" json:"starting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10875,7 +10873,7 @@ type ForwardReply struct {
 	// problem reports that no command was proposed, or that the outcome is unknown.
 	Problem *Problem `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
 	// index is committed in term, which the sender led, and covers every command with a known result.
-	// Both are 0 if the sender is an older version, is no longer the leader, or proposed nothing.
+	// Both are 0 if the sender is no longer the leader, or proposed nothing.
 	Term          uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -11976,7 +11974,7 @@ func (x *LinkTrial) GetMicros() int64 {
 type HealthReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// occasional_micros has the longest delays that recurred recently: of CPU, disk and network, and then of
-	// the disk over twice as long. Earlier releases omit the last.
+	// the disk over twice as long.
 	OccasionalMicros []int64 `protobuf:"varint,1,rep,packed,name=occasional_micros,json=occasionalMicros,proto3" json:"occasional_micros,omitempty"`
 	// persistent_micros is the longest delay, of any cause, that currently occurs most of the time.
 	PersistentMicros int64 `protobuf:"varint,2,opt,name=persistent_micros,json=persistentMicros,proto3" json:"persistent_micros,omitempty"`
@@ -12566,7 +12564,7 @@ type ConfiguredMember struct {
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Peer  string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
 	Voter bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
-	// key is the hex SHA-256 of the member's pinned public key, if any. Release 0.6 and earlier omit it.
+	// key is the hex SHA-256 of the member's pinned public key, if any.
 	Key           string `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
