@@ -11,16 +11,23 @@ import (
 // Query is like [Client.Query], and the commit requires that its results are unchanged: that no document was added
 // to them, changed or removed. With a Limit, that concerns only the part of the index up to the last result.
 //
-// The results do not reflect the writes of this Tx, so Query returns [ErrBadRequest] once the Tx has written a key
-// under the index's prefix. If Query fails, the update writes nothing.
+// The results do not reflect the writes of this Tx, so Query returns [ErrBadRequest] if the Tx has written a key
+// under the index's prefix before the loop began. If Query fails, the update writes nothing.
 func (tx *Tx) Query(index string, q Query) iter.Seq2[Item, error] {
-	return queryItems(q, func(q Query) (Page[Item], error) { return tx.QueryPage(index, q) })
+	return func(yield func(Item, error) bool) {
+		earlier := len(tx.ops)
+		queryItems(q, func(q Query) (Page[Item], error) { return tx.queryPage(index, q, earlier) })(yield)
+	}
 }
 
 // QueryPage is like [Client.QueryPage], with the semantics of [Tx.Query]. With Query.Count, the commit depends on all
 // matches, and QueryPage returns [ErrTooLarge] if there are more than 100,000.
-func (tx *Tx) QueryPage(index string, q Query) (page Page[Item], err error) {
-	err = tx.checkedRead(func(ctx context.Context, p *params) error {
+func (tx *Tx) QueryPage(index string, q Query) (Page[Item], error) {
+	return tx.queryPage(index, q, len(tx.ops))
+}
+
+func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], err error) {
+	err = tx.checkedRead(earlier, func(ctx context.Context, p *params) error {
 		page, err = tx.c.queryPage(ctx, index, q, p)
 		return err
 	}, &noParams)
@@ -30,7 +37,7 @@ func (tx *Tx) QueryPage(index string, q Query) (page Page[Item], err error) {
 // List is like [Client.List], with the semantics of [Tx.Query]. It does not accept AtRevision.
 func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		err := tx.checkedRead(func(ctx context.Context, p *params) error {
+		err := tx.checkedRead(len(tx.ops), func(ctx context.Context, p *params) error {
 			return tx.c.list(ctx, keys, p, func(it Item) bool { return yield(it, nil) })
 		}, paramsOf(opts, ListOption.toList))
 		if err != nil {
@@ -41,15 +48,16 @@ func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 
 // Count is like [Client.Count], with the semantics of [Tx.Query]. It returns [ErrTooLarge] for more than 100,000 keys.
 func (tx *Tx) Count(keys KeyRange) (count uint64, err error) {
-	err = tx.checkedRead(func(ctx context.Context, p *params) error {
+	err = tx.checkedRead(len(tx.ops), func(ctx context.Context, p *params) error {
 		count, err = tx.c.countUnbatched(ctx, keys, p)
 		return err
 	}, &noParams)
 	return count, err
 }
 
-// checkedRead calls read with a copy of p that adds the check of each page to the commit.
-func (tx *Tx) checkedRead(read func(context.Context, *params) error, p *params) error {
+// checkedRead calls read with a copy of p that adds the check of each page to the commit. earlier is the number
+// of operations that the Tx had when the caller began to read.
+func (tx *Tx) checkedRead(earlier int, read func(context.Context, *params) error, p *params) error {
 	if e := tx.check(false); e != nil {
 		return e
 	}
@@ -57,13 +65,13 @@ func (tx *Tx) checkedRead(read func(context.Context, *params) error, p *params) 
 		return tx.abortOn(refusal("update", trivetpb.Code_BAD_REQUEST, "a Tx cannot list an earlier revision"))
 	}
 	checked := *p
-	checked.onCheck = tx.addCheck
+	checked.onCheck = func(text string) error { return tx.addCheck(text, earlier) }
 	err := read(tx.ctx, &checked)
 	tx.readFailed = tx.readFailed || err != nil
 	return tx.abortOn(err)
 }
 
-func (tx *Tx) addCheck(text string) error {
+func (tx *Tx) addCheck(text string, earlier int) error {
 	check := trivetpb.ParseCheck(text)
 	if check == nil {
 		return refusal("update", trivetpb.Code_INTERNAL, "the response has no valid check")
@@ -72,7 +80,7 @@ func (tx *Tx) addCheck(text string) error {
 		return e
 	}
 	start, end := string(check.Range.GetStart()), string(check.Range.GetEnd())
-	if slices.ContainsFunc(tx.ops, func(op Op) bool { return op.writesWithin(start, end) }) {
+	if slices.ContainsFunc(tx.ops[:earlier], func(op Op) bool { return op.writesWithin(start, end) }) {
 		return refusal("update", trivetpb.Code_BAD_REQUEST, "a query or list would not see the earlier writes of this Tx to keys from %s: make it before those writes", quoteShort(start))
 	}
 	tx.checks = append(tx.checks, Compare{observed: check})

@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"sync"
 	"testing"
 
@@ -111,4 +112,44 @@ func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {
 	require.NoError(t, job.Release(ctx))
 	require.Equal(t, &client.DeleteUniqueResult{Deleted: true}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
 	require.Equal(t, &client.DeleteUniqueResult{}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
+}
+
+// Whether a loop may write to what it reads must not depend on the number of pages.
+func TestAnUpdateMayWriteWhileItIteratesOverSeveralPages(t *testing.T) {
+	const seats = 1200
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	require.NoError(t, c.DeclareIndex(ctx, "rows", client.IndexSpec{Prefix: "seats/", Fields: []client.IndexField{{Field: "/Row", Type: client.IndexDecimal}}}))
+	for first := 0; first < seats; first += 400 {
+		txn := c.Txn()
+		for i := first; i < first+400; i++ {
+			txn.Then(client.OpPut(fmt.Sprintf("seats/%04d", i), []byte(`{"Row":1}`)))
+		}
+		_, err := txn.Commit(ctx)
+		require.NoError(t, err)
+	}
+	for name, read := range map[string]func(*client.Tx) iter.Seq2[client.Item, error]{
+		"query": func(tx *client.Tx) iter.Seq2[client.Item, error] { return tx.Query("rows", client.Query{}) },
+		"list":  func(tx *client.Tx) iter.Seq2[client.Item, error] { return tx.List(client.Prefix("seats/")) },
+	} {
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			items, n := read(tx), 0
+			for _, err := range items {
+				if n++; err != nil {
+					return err
+				}
+				require.NoError(t, tx.Put("seats/1199", []byte(`{"Row":2}`)))
+			}
+			require.Equal(t, seats, n, name)
+			return nil
+		})
+		require.NoError(t, err, name)
+
+		_, err = c.Update(ctx, func(tx *client.Tx) error {
+			items := read(tx)
+			require.NoError(t, tx.Delete("seats/1199"))
+			items(func(client.Item, error) bool { return true })
+			return nil
+		})
+		require.ErrorIs(t, err, client.ErrBadRequest, "%s: a write before the loop is still refused", name)
+	}
 }
