@@ -22,7 +22,7 @@ class LockNotOwnedError(LockError):
 
 
 class CacheLock:
-    """A key of the cache that holds a random token. It is not renewed, and a cull never deletes it.
+    """A key of the cache that holds a random token. It is not renewed, and never evicted.
 
     Unlike the locks of `Client`, it needs no permission beyond the cache's prefix.
     """
