@@ -23,6 +23,8 @@ const (
 	evictableShare = 4
 	// evictableWork is for adding a key to the order or removing it, and rangeWork for searching one range of it.
 	evictableWork, rangeWork = 32, 8
+	// rangesPerWork is how many ranges one unit of work compares the oldest keys of.
+	rangesPerWork = 8
 )
 
 var allKeys = []agetree.Range{{}}
@@ -136,12 +138,19 @@ func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until 
 	}
 	a.meter(uint64(len(ranges)) * rangeWork)
 	var evicted agetree.Size
+	var candidates [sizeClasses][]*keyindex.Chain
 	for a.chargeFor(evicted) < needed && (a.budget.work < until || evicted.Bytes == 0) {
 		class := slices.Index(held[:], slices.Max(held[:]))
 		if held[class] == 0 {
 			break
 		}
-		c := a.oldestEvictable(class, ranges)
+		if candidates[class] == nil {
+			candidates[class] = make([]*keyindex.Chain, len(ranges))
+			for i, r := range ranges {
+				candidates[class][i] = a.oldestEvictable(class, r)
+			}
+		}
+		c := a.nextVictim(class, ranges, candidates[class])
 		if c.Newest().Mod > a.revision { // a key changes at most once in a revision
 			held[class] = 0
 			continue
@@ -174,13 +183,24 @@ func (a *applier) roomForEviction() *trivetpb.Problem {
 	return p
 }
 
-// oldestEvictable returns the oldest write of a class, which must have a key in the ranges.
-func (a *applier) oldestEvictable(class int, ranges []agetree.Range) (oldest *keyindex.Chain) {
-	a.meter(uint64(len(ranges)) * rangeWork)
-	for _, r := range ranges {
-		if c := a.evictables.classes[class].Oldest(r); c != nil && (oldest == nil || c.Newest().Mod < oldest.Newest().Mod) {
+// nextVictim returns the oldest write of a class, which must have a key in the ranges. candidates has the oldest
+// write of each range, or nil. Only a range whose candidate was evicted is searched again.
+func (a *applier) nextVictim(class int, ranges []agetree.Range, candidates []*keyindex.Chain) (oldest *keyindex.Chain) {
+	a.meter(uint64(len(ranges)) / rangesPerWork)
+	for i, c := range candidates {
+		if c != nil && !c.Newest().Live() {
+			c = a.oldestEvictable(class, ranges[i])
+			candidates[i] = c
+		}
+		if c != nil && (oldest == nil || c.Newest().Mod < oldest.Newest().Mod) {
 			oldest = c
 		}
 	}
 	return oldest
+}
+
+// oldestEvictable returns the oldest write of a class in a range, or nil.
+func (a *applier) oldestEvictable(class int, r agetree.Range) *keyindex.Chain {
+	a.meter(rangeWork)
+	return a.evictables.classes[class].Oldest(r)
 }

@@ -312,3 +312,19 @@ func TestGoldenSnapshotOfFormat9RestoresTheSameState(t *testing.T) {
 	require.Equal(t, rawRecords(t, view(t, s, 0)), rawRecords(t, view(t, old, 0)))
 	requireSound(t, old, false)
 }
+
+func TestTheWorkOfAnEvictionDoesNotGrowWithTheNumberOfQuotas(t *testing.T) {
+	workWith := func(quotas int) uint64 {
+		s := storeWithQuota(t, 1<<20)
+		for i := range quotas {
+			fine(t, s, 0, quotaCommand(fmt.Sprintf("%02d/limited/", i), 1000))
+		}
+		for i := range 1900 {
+			do(t, s, marked(putOp(fmt.Sprintf("%02d/%04d", i%MaxPrefixQuotas, i), "")))
+		}
+		require.Nil(t, do(t, s, marked(sizedPut("large", 100_000))).Problem)
+		require.Greater(t, s.WorkStats().Evictions, uint64(500))
+		return s.Work()
+	}
+	require.Less(t, workWith(MaxPrefixQuotas), 2*workWith(0))
+}

@@ -143,6 +143,8 @@ const (
 	// levelChecks adds comparisons with an observation (observation.go), and the replacement and deletion of jobs by
 	// their unique key (queueunique.go).
 	levelChecks = 12
+	// levelKeptValues charges work for a value that a put or a touch keeps.
+	levelKeptValues = 12
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that

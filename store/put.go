@@ -27,7 +27,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	case (op.KeepValue || op.KeepLease) && !old.Live():
 		return problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist, so there is nothing to keep")
 	case op.KeepValue:
-		value = old.Bytes() // immutable, so it can be shared
+		value = a.keptValue(old)
 	default:
 		value = owned(value)
 	}

@@ -24,7 +24,7 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 		if p := a.writable(c.Key(), c); p != nil {
 			return p
 		}
-		v = a.write(c.Key(), c, v.Bytes(), a.grantTTL(op.TtlMs, l.delay))
+		v = a.write(c.Key(), c, a.keptValue(v), a.grantTTL(op.TtlMs, l.delay))
 	case l.dated:
 		return problemf(trivetpb.Code_NO_TTL, "the key expires at a fixed time; touch it with a ttl to replace that")
 	default:

@@ -24,6 +24,8 @@ const (
 	indexWork = 48
 	// deadlineWork is for starting or ending a lease, or anything else with a deadline.
 	deadlineWork = 96
+	// hashedPerWork is the number of bytes that one unit of work hashes.
+	hashedPerWork = 512
 )
 
 // documentWork returns the work of parsing a document and of looking up fields in it. It assumes the

@@ -65,3 +65,21 @@ func TestIndexMaintenanceCountsTowardTheWorkBudget(t *testing.T) {
 	require.Equal(t, aborted+keys*(indexWork+documentWork(len(documentOf(1000)), 1, 1)), s.Work(), "an aborted delete does not touch the index")
 	requireDerivedSound(t, s.state)
 }
+
+// Such a command is small, so the size of an entry does not limit how much it hashes.
+func TestRewritingAKeptValueCountsTowardTheWorkBudget(t *testing.T) {
+	keep := putOp("large", "")
+	keep.GetPut().KeepValue = true
+	for _, level := range []uint64{levelKeptValues - 1, levelKeptValues} {
+		s, e := storeAt(t, level), &trivetpb.Entry{}
+		do(t, s, putOp("large", documentOf(1<<20)))
+		for range 600 {
+			e.Commands = append(e.Commands, opCommand(keep))
+		}
+		results := apply(t, s, e)
+		require.Nil(t, results[0].Problem)
+		require.Equal(t, level == levelKeptValues, results[len(results)-1].Problem.IsDeferral())
+		require.Nil(t, do(t, s, touchFor("large", 5000)).Problem)
+		require.Equal(t, level == levelKeptValues, s.Work() > lightWork)
+	}
+}
