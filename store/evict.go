@@ -27,7 +27,19 @@ const (
 	rangesPerWork = 8
 )
 
-var allKeys = []agetree.Range{{}}
+// scope describes a limit: its keys, and whether it counts their TTLs and their index entries.
+type scope struct {
+	ranges        []agetree.Range
+	ttls, entries bool
+}
+
+var storeScope = scope{ranges: []agetree.Range{{}}, ttls: true, entries: true}
+
+func (st *state) shareScope() scope { return scope{ranges: st.quotas.uncovered(), ttls: true} }
+
+func (q *PrefixQuota) scope() scope {
+	return scope{ranges: []agetree.Range{q.keys()}, entries: q.Indexes}
+}
 
 // shareLimit returns the limit of the evictable keys that are under no prefix quota.
 func (st *state) shareLimit() uint64 {
@@ -75,7 +87,7 @@ func (a *applier) fitShare() *trivetpb.Problem {
 	if needed == 0 {
 		return nil
 	}
-	freed, p := a.evict(a.quotas.uncovered(), needed, true, never)
+	freed, p := a.evict(a.shareScope(), needed, never)
 	if p != nil || freed >= needed || a.shareExcess() == 0 {
 		return p
 	}
@@ -90,7 +102,7 @@ func (a *applier) evictForPrefix(q *PrefixQuota) (bool, *trivetpb.Problem) {
 	if a.totals.evictables == 0 {
 		return false, nil
 	}
-	freed, p := a.evict([]agetree.Range{q.keys()}, min(q.UsedBytes-q.LimitBytes, a.growth(*q)), false, never)
+	freed, p := a.evict(q.scope(), min(q.UsedBytes-q.LimitBytes, a.growth(*q)), never)
 	return freed > 0, p
 }
 
@@ -101,7 +113,7 @@ func (a *applier) evictForStore() (bool, *trivetpb.Problem) {
 	}
 	now := a.totals
 	now.ttls -= a.endingOrphans()
-	freed, p := a.evict(allKeys, min(a.storeExcess(now), a.usage(now)-a.usage(a.before)), true, never)
+	freed, p := a.evict(storeScope, min(a.storeExcess(now), a.usage(now)-a.usage(a.before)), never)
 	return freed > 0, p
 }
 
@@ -117,19 +129,20 @@ func (q PrefixQuota) hasExcess() bool { return q.UsedBytes > q.LimitBytes && q.E
 func (a *applier) evictExcess(until uint64) {
 	if i := slices.IndexFunc(a.quotas, PrefixQuota.hasExcess); i >= 0 {
 		q := &a.quotas[i]
-		_, _ = a.evict([]agetree.Range{q.keys()}, q.UsedBytes-q.LimitBytes, false, until)
+		_, _ = a.evict(q.scope(), q.UsedBytes-q.LimitBytes, until)
 	} else if excess := a.shareExcess(); excess > 0 {
-		_, _ = a.evict(a.quotas.uncovered(), excess, true, until)
+		_, _ = a.evict(a.shareScope(), excess, until)
 	} else {
-		_, _ = a.evict(allKeys, a.storeExcess(a.totals), true, until)
+		_, _ = a.evict(storeScope, a.storeExcess(a.totals), until)
 	}
 	a.commitChanges()
 }
 
-// evict evicts keys in the ranges until it has freed the needed bytes, the command's work has reached until, or
-// only keys that the command has written are left. ttls says whether the charge for their TTLs counts as freed.
-// It returns the freed bytes. Without a bound in until, it returns the problem of roomForEviction.
-func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until uint64) (uint64, *trivetpb.Problem) {
+// evict evicts keys in a scope until it has freed the needed bytes, the command's work has reached until, or
+// only keys that the command has written are left. It returns the freed bytes. Without a bound in until, it
+// returns the problem of roomForEviction.
+func (a *applier) evict(in scope, needed, until uint64) (uint64, *trivetpb.Problem) {
+	ranges := in.ranges
 	var held [sizeClasses]uint64
 	for class := range held {
 		for _, r := range ranges {
@@ -161,10 +174,13 @@ func (a *applier) evict(ranges []agetree.Range, needed uint64, ttls bool, until 
 			}
 		}
 		size := evictableSize(c.Key(), c.Newest())
-		size.Leases *= bit(ttls)
+		size.Leases *= bit(in.ttls)
 		evicted, held[class] = evicted.Plus(size), held[class]-size.Bytes
 		a.eraseFor(keyindex.Evicted, c, c.Newest())
 		a.evicted++
+		if in.entries {
+			evicted.Bytes += a.unindexLastErased()
+		}
 	}
 	return a.chargeFor(evicted), nil
 }

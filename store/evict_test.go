@@ -328,3 +328,33 @@ func TestTheWorkOfAnEvictionDoesNotGrowWithTheNumberOfQuotas(t *testing.T) {
 	}
 	require.Less(t, workWith(MaxPrefixQuotas), 2*workWith(0))
 }
+
+func TestTheIndexEntriesOfEvictedKeysCountAsFreed(t *testing.T) {
+	const limit, needed = 1 << 20, 100_000
+	document := `{"n":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30]}`
+	for _, ofPrefix := range []bool{false, true} {
+		s, spec := storeWithQuota(t, 2*limit), decimalIndex("n", false, "/n")
+		spec.Fields[0].Each = true
+		quota := quotaCommand("a/", 2*limit)
+		quota.GetQuotaSet().Indexes = &ofPrefix
+		fine(t, s, 0, quota, createIndex(spec))
+		limitTo := func(bytes uint64) {
+			if quota.GetQuotaSet().LimitBytes = bytes; ofPrefix {
+				fine(t, s, 0, quota)
+			} else {
+				apply(t, s, settingsEntry(&trivetpb.Settings{Level: Level, QuotaBytes: bytes}))
+			}
+		}
+		limitTo(limit)
+		for i := 0; s.WorkStats().Evictions == 0; i++ {
+			require.Nil(t, do(t, s, marked(putOp(fmt.Sprint("a/", i), document))).Problem)
+		}
+		require.Nil(t, do(t, s, sizedPut("a/large", needed)).Problem)
+		settleEvictions(t, s)
+		require.InDelta(t, limit, s.Stats().Bytes, 3000, "after a write")
+		limitTo(limit - needed)
+		settleEvictions(t, s)
+		require.InDelta(t, limit-needed, s.Stats().Bytes, 3000, "after the limit was lowered")
+		requireDerivedSound(t, s.state)
+	}
+}

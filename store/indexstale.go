@@ -87,6 +87,18 @@ func (a *applier) unindexErasedUnder(prefix string, work uint64) bool {
 	return found
 }
 
+// unindexLastErased removes the index entries of the key that was just erased, and returns the bytes that this frees.
+func (a *applier) unindexLastErased() uint64 {
+	if len(a.indexes) == 0 {
+		return 0
+	}
+	earlier, before := a.erased[:len(a.erased)-1], a.totals.indexBytes
+	a.erased = a.erased[len(earlier):]
+	a.unindexErased(never)
+	a.erased = earlier
+	return before - a.totals.indexBytes
+}
+
 // leaveStale leaves the remaining entries of deleted keys to background work. It cannot be undone.
 func (a *applier) leaveStale() {
 	for _, c := range a.erased {
