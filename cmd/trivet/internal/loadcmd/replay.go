@@ -15,6 +15,10 @@ import (
 // maxReplayBytes limits the temporary space that a load or an export uses only to save time.
 const maxReplayBytes = 1 << 30
 
+// maxReplayMemoryBytes replaces that limit on a tmpfs, whose free space ignores the memory limit of a container and
+// the needs of a member on the same machine.
+const maxReplayMemoryBytes = 8 << 20
+
 // A replay keeps the records that a first pass produces in a temporary file, so that the second pass need not produce
 // them again. It gives up if they do not fit, and the caller must then read its source again. The zero value has given up.
 type replay struct {
@@ -28,6 +32,9 @@ func newReplay(maxBytes int64) replay {
 	space, err := fsspace.Of(os.TempDir())
 	if err != nil {
 		return replay{}
+	}
+	if isTmpfs(os.TempDir()) {
+		maxBytes = min(maxBytes, maxReplayMemoryBytes)
 	}
 	file, err := duplicates.TempFile()
 	if err != nil {

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package loadcmd
+
+func isTmpfs(string) bool { return false }
