@@ -142,7 +142,7 @@ class Api:
                 return (response := await self._transmit(process, in_session, call, deadline))
             finally:
                 if batcher:
-                    batcher.learn(1, response, sent, deadline)
+                    batcher.learn(1, response, sent, math.inf)  # one impatient call must not shrink the batches of others
 
         def leave(canceled: bool = False) -> None:
             process.pending.discard(ticket)

@@ -68,7 +68,7 @@ export class Api {
         if (call.method === 'GET') return orMissing(error);
         throw error;
       } finally {
-        batcher.learn(1, attempt?.body.length ?? 0, attempt?.began ?? began, call.deadline);
+        batcher.learn(1, attempt?.body.length ?? 0, attempt?.began ?? began, Infinity); // one impatient call must not shrink the batches of others
       }
       const result = /** @type {OpResult} */ (parse(attempt.body.toString())), remaining = attempt.response?.headers['trivet-remaining'];
       if (remaining !== undefined) result.remaining_ms = Number(remaining);
