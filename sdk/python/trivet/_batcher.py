@@ -45,7 +45,7 @@ class Batcher:
         """
         size = sum(map(len, response.chunks)) if response else 0
         slow = monotonic() - sent > min((deadline - sent) / 3, LONGEST_BATCH)
-        fitting = calls // 2 if slow else RESPONSE_BYTES * calls // (size + 1)
+        fitting = min(calls // 2, self._limit) if slow else RESPONSE_BYTES * calls // (size + 1)
         self._limit = max(min(fitting, self._limit + 1, MAX_CALLS), 1)
 
     def gathers(self, gate: Gate, now: float) -> bool:
