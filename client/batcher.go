@@ -65,7 +65,8 @@ type batcher struct {
 	// maxBytes is batchBytes, or less if a batch was refused as too large.
 	maxBytes int
 	// fastest estimates the round trip time of a batch. It is the minimum observed, and rises slowly.
-	fastest time.Duration
+	fastest    time.Duration
+	overtaking overtaking
 	// maxCalls is batchCalls, or batchLists for lists; spread is spreadCalls or spreadLists.
 	maxCalls, spread int
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
@@ -272,6 +273,7 @@ func (br *batcher) take(completed *batch) *batch {
 		return nil
 	}
 	b.size, b.initial = size, len(b.calls)
+	br.overtaking.sent(len(b.calls))
 	br.inFlight = append(br.inFlight, b)
 	return b
 }

@@ -51,8 +51,32 @@ func (br *batcher) backlogged() bool {
 		return false // all waiting calls fit into one batch
 	}
 	i := slices.IndexFunc(br.queue, func(a *call) bool { return a.wire != nil })
-	return i >= 0 && br.c.now()-br.queue[i].began > time.Until(br.queue[i].deadline)
+	return i >= 0 && br.c.now()-br.queue[i].began > time.Until(br.queue[i].deadline) && br.overtaking.allowed(br.queue[i], br.waiting)
 }
+
+// overtaking tells a backlog that a stall has left from an overload. In an overload, the oldest call soon expires.
+// If as many calls have overtaken it as are waiting, the cluster can serve them all, so they are sent in order.
+type overtaking struct {
+	// oldest is when the oldest call began, and since counts the calls sent while it has been the oldest.
+	oldest time.Duration
+	since  int
+	// inOrder is how many more calls are sent in order.
+	inOrder int
+}
+
+// allowed reports whether newer calls may go before the oldest, which is late.
+func (o *overtaking) allowed(oldest *call, waiting int) bool {
+	switch {
+	case o.inOrder > 0:
+	case oldest.began != o.oldest:
+		o.oldest, o.since = oldest.began, 0
+	case o.since >= waiting:
+		o.inOrder, o.since = waiting, 0
+	}
+	return o.inOrder == 0
+}
+
+func (o *overtaking) sent(calls int) { o.since, o.inOrder = o.since+calls, max(o.inOrder-calls, 0) }
 
 // keepsPlace reports whether newer calls must not overtake this call in a backlog. If it timed out, a queue
 // worker would stall or repeat finished work.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // openWithLatency returns a client of n members with unlimited capacity.
@@ -110,5 +112,33 @@ func TestThroughputSurvivesTwiceTheSaturationRate(t *testing.T) {
 		})
 		require.Greater(t, served.Load(), int32(12_000))
 		offer(500, time.Second, func() { assert.ErrorIs(t, getWithin(c, time.Second), ErrNotFound) })
+	})
+}
+
+// Each served caller calls again at once, so there is always a newer call that could overtake the oldest.
+func TestBusyCallersDoNotStarveTheCallsThatAStallHasDelayed(t *testing.T) {
+	longtest.Skip(t)
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		stalls, resumes := start.Add(100*time.Millisecond), start.Add(650*time.Millisecond)
+		c := openWithLatency(t, 1, func(*http.Request, int) time.Duration {
+			if time.Now().Before(stalls) {
+				return 50 * time.Millisecond
+			}
+			return max(time.Until(resumes), 50*time.Millisecond)
+		})
+		var failed atomic.Int32
+		var callers sync.WaitGroup
+		for range 12_000 {
+			callers.Go(func() {
+				for time.Since(start) < 1300*time.Millisecond {
+					if !errors.Is(getWithin(c, time.Second), ErrNotFound) {
+						failed.Add(1)
+					}
+				}
+			})
+		}
+		callers.Wait()
+		require.Zero(t, failed.Load())
 	})
 }
