@@ -1,6 +1,7 @@
 """Updates that depend on queries, jobs that move with them, and evictable keys. These tests need trivet in the PATH."""
 
 import asyncio
+import functools
 import itertools
 import unittest
 import uuid
@@ -121,6 +122,15 @@ class BookingTest(unittest.TestCase):
         self.client.update(key, lambda _, tx: kept.append(tx) or 1)
         with self.assertRaises(AttributeError):
             kept[0].ops.append({"op": "delete", "key": key})
+
+    def test_a_decorator_with_its_own_parameters_decides_whether_a_function_gets_a_tx(self) -> None:
+        cases = [
+            (lambda step, old: 0, lambda old: 1),
+            (lambda old: 0, lambda old, tx: 1),
+            (lambda old, tx: 0, lambda *arguments: len(arguments) - 1),
+        ]
+        for wrapped, wrapper in cases:
+            self.assertEqual(self.client.update("decorated", functools.wraps(wrapped)(wrapper)), 1)
 
     def test_an_enqueue_replaces_the_job_with_its_key(self) -> None:
         for value in (1, 2):
