@@ -240,6 +240,18 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         over.set()
         await patient
 
+    async def test_a_write_whose_time_ran_out_in_a_stall_is_not_in_the_next_attempt(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            sizes.append(size := len(batch["ops"]))
+            return defer(batch, forward, lambda _: size > 1 and len(sizes) < 5)
+
+        sizes, client = list[int](), self.client(on_batch)
+        with mock.patch("trivet._batch.monotonic", lambda: time.monotonic() + 30 * bool(sizes)):
+            calls = [client.add(self.key, timeout=30), client.add(self.key)]
+            expired, _ = await asyncio.gather(*calls, return_exceptions=True)
+        self.assertIsInstance(expired, TrivetError)
+        self.assertEqual(self.direct.get(self.key).value, 1)
+
     async def test_the_writes_of_a_batch_fail_if_its_session_has_expired_and_later_ones_get_another(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
             if first.acquire(blocking=False):

@@ -87,10 +87,14 @@ class Batch:
             return list(self.entries)
 
     def stopped(self) -> bool:
-        """Ends the calls that were told to stop, and reports whether none is left."""
+        """Ends the calls that were told to stop or are out of time, and reports whether none is left."""
         with self._mutex:
-            for entry in [entry for entry in self.entries if entry.call.stop and entry.call.stop()]:
-                self._fail(entry, STOPPED)
+            now = monotonic()
+            for entry in list(self.entries):
+                if entry.call.stop and entry.call.stop():
+                    self._fail(entry, STOPPED)
+                elif now - entry.ticket.began >= entry.ticket.timeout:  # after a stall, its caller may wake later
+                    self._fail(entry, timed_out(self._last))
             return not self.entries
 
     def in_doubt(self) -> bool:

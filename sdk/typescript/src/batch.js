@@ -127,6 +127,7 @@ export class Batch {
 
   /** @returns {Exchange} */
   #exchange() {
+    this.#expire();
     const entries = [...this.#entries];
     const identity = this.#identity;
     let ops = '';

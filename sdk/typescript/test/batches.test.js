@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { syncBuiltinESMExports } from 'node:module';
 import { buffer } from 'node:stream/consumers';
 import { after, test } from 'node:test';
+import timers from 'node:timers';
 import { setImmediate } from 'node:timers/promises';
 import { Gate } from '../src/gate.js';
 import { Trivet } from '../src/index.js';
@@ -178,6 +180,37 @@ test('a write that is aborted after its batch was sent has an unknown outcome', 
   const aborted = client.add(key, 1, { signal: stop.signal }).catch((error) => error);
   await client.add(key);
   assert.deepEqual([(await aborted).code, (await aborted).outcome], ['aborted', 'unknown']);
+});
+
+test('a write that is aborted or out of time is not in the next attempt of its batch', async (t) => {
+  const clock = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, 'now', () => clock() + skipped);
+  const [key, stop] = [randomUUID(), new AbortController()];
+  const client = await proxied(t, async (batch, forward) => {
+    if (stop.signal.aborted) return forward();
+    const reply = await defer(batch, forward, () => true);
+    stop.abort();
+    skipped = timeout / 2;
+    return reply;
+  });
+  // Without timers, only the attempt itself can notice.
+  const timer = setTimeout;
+  t.mock.method(globalThis, 'setTimeout', (run, ms) => timer(run, ms > 99 ? timeout : ms));
+  const ended = [{ signal: stop.signal }, { timeout: timeout / 2 }].map((options) =>
+    assert.rejects(client.add(key, 1, options), { outcome: 'not_applied' }),
+  );
+  await Promise.all([...ended, client.add(key)]);
+  assert.equal((await direct.get(key)).value, 1);
+});
+
+test("calls are sent while a test's fake timers stand still", { timeout }, async (t) => {
+  const client = new Trivet({ endpoints: server.endpoint, timeout });
+  t.after(() => client.close());
+  const fake = t.mock.method(timers, 'setImmediate', () => assert.fail('the call waits for a fake timer'));
+  syncBuiltinESMExports(); // the CommonJS build sees the fake without this
+  t.after(() => (fake.mock.restore(), syncBuiltinESMExports()));
+  assert.equal(await client.get(randomUUID()), undefined);
 });
 
 test('the writes of a batch fail if its session has expired, and later ones get another', async (t) => {
