@@ -117,8 +117,11 @@ func (s *site) command(program string, args ...string) *exec.Cmd {
 	start := map[string][]string{
 		"kubectl": {"kubectl", "--context", *kubeContext},
 		"helm":    {"helm", "--kube-context", *kubeContext},
-		"trivet":  {"kubectl", "trivet", "--context", *kubeContext, "--timeout=5m"},
+		"trivet":  {"kubectl", "trivet", "--context", *kubeContext},
 	}[program]
+	if program == "trivet" && !slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--timeout") }) {
+		start = append(start, "--timeout=5m")
+	}
 	cmd := exec.Command(start[0], slices.Concat(start[1:], []string{"--namespace", s.namespace}, args)...)
 	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "PATH="+filepath.Dir(*plugin)+":"+os.Getenv("PATH"))
 	if program == "trivet" {
