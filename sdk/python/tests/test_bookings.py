@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date, datetime, timezone
 from pathlib import Path
+from types import MethodType
 from typing import Any
 from unittest import mock
 
@@ -26,6 +27,10 @@ class TakenError(Exception):
 
 def at(hour: int) -> datetime:
     return datetime(date.today().year + 2, 1, 1, hour, tzinfo=timezone.utc)
+
+
+def traced(fn: Callable[..., Any]) -> Callable[..., Any]:
+    return functools.wraps(fn)(lambda *arguments: fn(*arguments))
 
 
 class BookingTest(unittest.TestCase):
@@ -130,7 +135,11 @@ class BookingTest(unittest.TestCase):
             (lambda old, tx: 0, lambda *arguments: len(arguments) - 1),
         ]
         for wrapped, wrapper in cases:
-            self.assertEqual(self.client.update("decorated", functools.wraps(wrapped)(wrapper)), 1)
+            decorated = functools.wraps(wrapped)(wrapper)
+            for fn in (decorated, traced(decorated)):
+                self.assertEqual(self.client.update("decorated", fn), 1)
+        method = functools.wraps(lambda self, step, old: 0)(lambda self, old: 1)
+        self.assertEqual(self.client.update("decorated", MethodType(traced(method), self)), 1)
 
     def test_an_enqueue_replaces_the_job_with_its_key(self) -> None:
         for value in (1, 2):
