@@ -2,9 +2,12 @@ package arch
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -19,9 +22,31 @@ var (
 )
 
 func TestMarkdownLinksResolve(t *testing.T) {
-	root := filepath.Join("..", "..")
+	checkLinks(t, filepath.Join("..", ".."), sourceFiles(t, ".md"))
+}
+
+// If this test fails, add the link's target to the list in tools/scripts/package-manual.
+func TestLinksResolveInTheInstalledManual(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the installation needs GNU tools")
+	}
+	root := t.TempDir()
+	out, err := exec.Command("../../tools/scripts/package-manual", root).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	var pages []string
+	require.NoError(t, fs.WalkDir(os.DirFS(root), ".", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".md") {
+			pages = append(pages, path)
+		}
+		return err
+	}))
+	checkLinks(t, root, pages)
+}
+
+// checkLinks fails the test for each link to a missing file or heading. The pages are relative to root.
+func checkLinks(t *testing.T, root string, pages []string) {
 	checked, headings := 0, map[string]map[string]bool{}
-	for _, page := range sourceFiles(t, ".md") {
+	for _, page := range pages {
 		if strings.Contains(page, "/testdata/") {
 			continue
 		}
