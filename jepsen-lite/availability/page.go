@@ -64,10 +64,17 @@ type tables struct {
 	missing map[string]bool
 }
 
-// cells returns two cells for the named figures of all scenarios that match a pattern: the worst of their
+// minTrialsForMedian is the lowest number of trials whose median can differ from the worst.
+const minTrialsForMedian = 3
+
+// summary is one measure of one row. The median is empty if a scenario had too few trials.
+type summary struct{ median, worst string }
+
+// summarize condenses the named figures of all scenarios that match a pattern into the worst of their
 // medians, and the worst in any trial. The median of an even number of trials is the worse of the middle two.
-func (t tables) cells(pattern string, s scale, figures ...string) string {
+func (t tables) summarize(pattern string, s scale, figures ...string) summary {
 	var medians, all []float64
+	hasMedian := true
 	selected := regexp.MustCompile(pattern)
 	for _, m := range measurements() {
 		if !selected.MatchString(m.name) {
@@ -79,13 +86,17 @@ func (t tables) cells(pattern string, s scale, figures ...string) string {
 				t.missing[m.name] = true
 				continue
 			}
+			hasMedian = hasMedian && len(values) >= minTrialsForMedian
 			medians, all = append(medians, s.worstFirst(values...)[(len(values)-1)/2]), append(all, values...)
 		}
 	}
 	if len(all) == 0 {
-		return ""
+		return summary{}
 	}
-	return s.worst(medians) + " | " + s.worst(all)
+	if !hasMedian {
+		return summary{worst: s.worst(all)}
+	}
+	return summary{s.worst(medians), s.worst(all)}
 }
 
 func (t tables) values(scenario, figure string) (values []float64) {
@@ -104,11 +115,41 @@ func pageParts(commit string, results []result) (parts map[string]string, missin
 	return parts, slices.Sorted(maps.Keys(t.missing))
 }
 
-func tableRow(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+// summaryRow has one summary for each measure of its table.
+type summaryRow struct {
+	title     string
+	summaries []summary
+}
+
+func rowOf(title string, summaries ...summary) summaryRow { return summaryRow{title, summaries} }
+
+// summaryTable prints two columns for a measure that has a median in any row, and otherwise one.
+func summaryTable(subject string, measures []string, rows ...summaryRow) string {
+	header, lines := []string{subject}, make([]string, len(rows))
+	for m, measure := range measures {
+		hasMedian := slices.ContainsFunc(rows, func(r summaryRow) bool { return r.summaries[m].median != "" })
+		if hasMedian {
+			header = append(header, measure+", median", "Worst")
+		} else {
+			header = append(header, measure)
+		}
+		for i, r := range rows {
+			if hasMedian {
+				lines[i] += " | " + r.summaries[m].median
+			}
+			lines[i] += " | " + r.summaries[m].worst
+		}
+	}
+	table := tableHeader(header...)
+	for i, r := range rows {
+		table += "| " + r.title + lines[i] + " |\n"
+	}
+	return table
+}
 
 func (t tables) faults() string {
 	const member = `^(tls:)?(leader|follower):`
-	table := tableHeader("Fault", "Requests, median", "Worst", "Watch delay, median", "Worst", "First 3 s, median", "Worst", "etcd's client, median", "Worst")
+	var rows []summaryRow
 	for _, group := range []struct{ title, pattern string }{
 		{"No fault", `^none$`},
 		{"A member crashes", member + `kill`},
@@ -121,33 +162,33 @@ func (t tables) faults() string {
 		{"Two of five members are faulty", `^five:`},
 		{"A stall or an overload, counted from its end", `^after:`},
 	} {
-		table += tableRow(group.title,
-			t.cells(group.pattern, percent(99.9), goPath.name, balancedPath.name, haproxyPath.name, typeScriptPath.name, pythonPath.name),
-			t.cells(group.pattern, seconds(watchTarget.Seconds()), watchFigure),
-			t.cells(group.pattern, percent(0), onsetFigure),
-			t.cells(group.pattern, percent(0), etcdPath.name))
+		rows = append(rows, rowOf(group.title,
+			t.summarize(group.pattern, percent(99.9), goPath.name, balancedPath.name, haproxyPath.name, typeScriptPath.name, pythonPath.name),
+			t.summarize(group.pattern, seconds(watchTarget.Seconds()), watchFigure),
+			t.summarize(group.pattern, percent(0), onsetFigure),
+			t.summarize(group.pattern, percent(0), etcdPath.name)))
 	}
-	return table
+	return summaryTable("Fault", []string{"Requests", "Watch delay", "First 3 s", "etcd's client"}, rows...)
 }
 
 func (t tables) gaps() string {
-	gap := func(pattern string) string { return t.cells(pattern, milliseconds, gapFigure) }
-	return tableHeader("Fault", "Trivet, median", "Worst", "etcd, median", "Worst") +
-		tableRow("The leader is killed (`kill -9`)", gap(`^failover:trivet:kill`), gap(`^failover:etcd:kill`)) +
-		tableRow("The leader hangs (`SIGSTOP`)", gap(`^failover:trivet:pause`), gap(`^failover:etcd:pause`)) +
-		tableRow(fmt.Sprintf("The leader fails while it sends a snapshot of %d MiB", dataMiB), gap(`^snapshot:`), "Not measured", "")
+	gap := func(pattern string) summary { return t.summarize(pattern, milliseconds, gapFigure) }
+	return summaryTable("Fault", []string{"Trivet", "etcd"},
+		rowOf("The leader is killed (`kill -9`)", gap(`^failover:trivet:kill`), gap(`^failover:etcd:kill`)),
+		rowOf("The leader hangs (`SIGSTOP`)", gap(`^failover:trivet:pause`), gap(`^failover:etcd:pause`)),
+		rowOf(fmt.Sprintf("The leader fails while it sends a snapshot of %d MiB", dataMiB), gap(`^snapshot:`), summary{worst: "Not measured"}))
 }
 
 func (t tables) busy() string {
-	both := func(title string, s scale, figure string) string {
-		return tableRow(title, t.cells(`^busy:haproxy`, s, figure), t.cells(`^busy:(go|typescript|python)`, s, figure))
+	both := func(title string, s scale, figure string) summaryRow {
+		return rowOf(title, t.summarize(`^busy:haproxy`, s, figure), t.summarize(`^busy:(go|typescript|python)`, s, figure))
 	}
-	return tableHeader("Measure", "HAProxy, median", "Worst", "Official clients, median", "Worst") +
-		both("Throughput at twice the peak load, as a share of the peak", percent(keptPercent), keptFigure) +
-		both("Successful requests, 3 to 6 s after an overload, a pause, a restart or a crash", percent(recoveredPercent), recoveredFigure) +
-		both("Successful requests during a rolling restart", percent(0), restartFigure) +
-		tableRow("Successful requests that each open a connection", t.cells(`^connections:`, percent(99), connectionsFigure), "", "") +
-		tableRow(fmt.Sprintf("Time to serve a burst of %d new connections", burstRequests), t.cells(`^connections:`, seconds(0), burstFigure), "", "")
+	return summaryTable("Measure", []string{"HAProxy", "Official clients"},
+		both("Throughput at twice the peak load, as a share of the peak", percent(keptPercent), keptFigure),
+		both("Successful requests, 3 to 6 s after an overload, a pause, a restart or a crash", percent(recoveredPercent), recoveredFigure),
+		both("Successful requests during a rolling restart", percent(0), restartFigure),
+		rowOf("Successful requests that each open a connection", t.summarize(`^connections:`, percent(99), connectionsFigure), summary{}),
+		rowOf(fmt.Sprintf("Time to serve a burst of %d new connections", burstRequests), t.summarize(`^connections:`, seconds(0), burstFigure), summary{}))
 }
 
 // conditions lists what was measured on which machine, and the trials whose figures do not tell everything.

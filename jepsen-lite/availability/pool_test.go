@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,7 +43,7 @@ func publish(t *testing.T, results []result) (before, after string) {
 }
 
 func TestOneMissOfAnyPathInAnyScenarioIsPublishedAsTheWorst(t *testing.T) {
-	flawless := append(flawlessRun(), flawlessRun()...)
+	flawless := slices.Clip(slices.Repeat(flawlessRun(), 3))
 	require.NotContains(t, tables{results: flawless}.faults(), "**")
 	for _, s := range scenarios() {
 		if s.inSnapshot {
@@ -62,8 +63,8 @@ func TestOneMissOfAnyPathInAnyScenarioIsPublishedAsTheWorst(t *testing.T) {
 }
 
 func TestPageHasTheMedianAndTheWorstOfAllTrials(t *testing.T) {
-	results := flawlessRun()
-	for _, delay := range []float64{5.01, 2, 5, 5} { // beside 1 s from each pass
+	results := slices.Repeat(flawlessRun(), 3)
+	for _, delay := range []float64{5.01, 2, 5, 5, 5, 5, 5, 5} { // beside 1 s from each pass of each run
 		results = append(results, result{Scenario: "leader:pause", Figures: map[string]float64{watchFigure: delay}})
 	}
 	results = append(results,
@@ -73,9 +74,22 @@ func TestPageHasTheMedianAndTheWorstOfAllTrials(t *testing.T) {
 	require.Contains(t, page, "| A member hangs | 100% | 100% | 5.0 s | **5.1 s** |")
 	require.Contains(t, page, "24 MiB | 1000 ms | 4500 ms |")
 	require.NotContains(t, page, "12.3%")
-	require.Contains(t, page, "Runs of all faults: 1.")
+	require.Contains(t, page, "Runs of all faults: 3.")
 	require.Contains(t, page, "saturated before the fault: 1, in `snapshot:leader:lost`.")
 	require.Contains(t, page, "not completed: 1, in `busy:go`.")
+}
+
+func TestPageShowsNoMedianOfTooFewTrials(t *testing.T) {
+	_, page := publish(t, flawlessRun())
+	require.Contains(t, page, "| Fault | Requests | Watch delay | First 3 s | etcd's client |\n| --- | ---: | ---: | ---: | ---: |\n")
+	require.Contains(t, page, "| A member hangs | 100% | 1.0 s | 100% | 100% |\n")
+	require.Contains(t, page, "| Measure | HAProxy | Official clients |\n")
+	require.Contains(t, page, "Runs of all faults: 1.")
+
+	// One run repeats each failover, but not the faults during a snapshot.
+	require.Contains(t, page, "| Fault | Trivet, median | Worst | etcd, median | Worst |\n")
+	require.Contains(t, page, "(`SIGSTOP`) | 1000 ms | 1000 ms | 1000 ms | 1000 ms |\n")
+	require.Contains(t, page, "24 MiB |  | 1000 ms |  | Not measured |\n")
 }
 
 func TestPageIsUnchangedUntilEveryScenarioHasAResult(t *testing.T) {
