@@ -60,6 +60,9 @@ func TestSDKGuideMatchesTheSDKReadmes(t *testing.T) {
 	requireQuoted(t, "../docs/typescript-and-python.md", "python", "../sdk/python/README.md")
 }
 
+// runFromTheGuide matches the section whose code the SDKs' tests of bookings read from the page and run.
+var runFromTheGuide = regexp.MustCompile(`(?ms)^## Depend on a query$.*?^## `)
+
 // requireQuoted requires that the page has code in the language, and that all of it is from the files that
 // match glob.
 func requireQuoted(t *testing.T, page, language, glob string) {
@@ -74,6 +77,7 @@ func requireQuoted(t *testing.T, page, language, glob string) {
 		require.NoError(t, err)
 		sources = append(sources, oneSpace(string(source)))
 	}
+	text = runFromTheGuide.ReplaceAll(text, nil)
 	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(string(text), -1)
 	require.NotEmpty(t, blocks, "%s has no %s code", page, language)
 	for _, block := range blocks {
