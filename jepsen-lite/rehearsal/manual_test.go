@@ -48,8 +48,8 @@ var (
 	recoverExport   = from("recover-from-panics.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
 	loadKeys        = from("recover-from-panics.md", "trivet load keys.jsonl")
 	chooseHistory   = from("restore-into-a-new-cluster.md", "--cluster NAME")
-	restoreTarget   = from("restore-into-a-new-cluster.md", "trivet restore --from TARGET --yes")
-	restoreSnapshot = from("restore-into-a-new-cluster.md", "trivet snapshot restore FILE --yes")
+	restoreTarget   = from("restore-into-a-new-cluster.md", "trivet restore --from TARGET").plus("--yes")
+	restoreSnapshot = from("restore-into-a-new-cluster.md", "trivet snapshot restore FILE").plus("--yes")
 	backUp          = from("backups.md", "trivet backup --to /mnt/backups")
 
 	tokenCreate  = from("secure-a-cluster.md", "trivet token create web --write carts/ --lock carts/ > web.token")
