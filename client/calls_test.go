@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
-	"trivet/internal/testports"
+	"trivet/internal/testing/longtest"
+	"trivet/internal/testing/testports"
 )
 
 // awkward holds keys that proxies may normalize, and values that JSON cannot express.

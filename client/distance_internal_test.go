@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client/internal/failover"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // These tests run in virtual time.

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
 )
 

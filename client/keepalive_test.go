@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 const leaseBody = `{"lease":7,"ttl":"10s","remaining":"10s"}`

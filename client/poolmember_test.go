@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/trivettest"
 )
 

@@ -23,8 +23,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
-	"trivet/internal/testports"
+	"trivet/internal/testing/longtest"
+	"trivet/internal/testing/testports"
 	"trivet/trivettest"
 )
 

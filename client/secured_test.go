@@ -19,7 +19,7 @@ import (
 	"trivet/httpapi"
 	"trivet/internal/access"
 	"trivet/internal/certs"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"

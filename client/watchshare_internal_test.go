@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 func openOn(n *logNode) *Client {

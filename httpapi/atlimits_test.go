@@ -18,7 +18,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/fair"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

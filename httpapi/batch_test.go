@@ -12,7 +12,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )

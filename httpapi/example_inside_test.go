@@ -10,7 +10,7 @@ import (
 
 	"trivet/client"
 	"trivet/httpapi"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/raftnode"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"

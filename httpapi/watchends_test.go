@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/encode"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/httpapi"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/jepsen-lite/service"
 	"trivet/raftnode"
 )

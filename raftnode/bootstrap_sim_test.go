@@ -8,7 +8,7 @@ import (
 	"trivet/raftnode/internal/raftstore"
 
 	"github.com/stretchr/testify/require"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // A cluster bootstraps only once all initial members have met.

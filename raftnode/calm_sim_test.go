@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // Under full load, with every message delayed by up to 100 ms, no member campaigns and the leader never steps

@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
 	"trivet/internal/sizing"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/disk"
 	"trivet/store"

@@ -9,7 +9,7 @@ import (
 	"trivet/raftnode/internal/memnet"
 
 	"github.com/stretchr/testify/require"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // A restarted voter rejoins at once although all peer ports are flooded. So the next one can be killed, and no

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"trivet/internal/longtest"
-	"trivet/internal/testports"
+	"trivet/internal/testing/longtest"
+	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/snapshotdir"
 )

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 func recoverAlone(t *testing.T, dir string) (Recovery, error) {

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/certs"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"

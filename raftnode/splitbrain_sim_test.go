@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // growAndWipe adds voters until they are a quorum, wipes all initial members, and returns the cluster ID.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // slow sets the duration of every sync, and the network's one-way latency.

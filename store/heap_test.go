@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // An estimate that is too low admits a restore that kills every member. One that is too high refuses a restore that fits.

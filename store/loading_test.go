@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 )
 

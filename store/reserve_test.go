@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
 	"trivet/internal/sizing"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 )
 

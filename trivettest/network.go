@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // network controls reachability. Members dial each other and accept clients through it, and each of those

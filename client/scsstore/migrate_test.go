@@ -14,7 +14,7 @@ import (
 
 	"trivet/client"
 	"trivet/client/scsstore"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/trivettest"
 )
 

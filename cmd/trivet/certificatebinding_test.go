@@ -19,7 +19,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 func TestCertificateBoundToATokenAuthenticatesOnTheHTTPAndEtcdAPIs(t *testing.T) {

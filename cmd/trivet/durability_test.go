@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // TestNoAcknowledgedWriteIsLost kills the leader under load, then all members, and checks that every member has

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // TestPlainHTTPWritesApplyOnceAcrossLeaderFailures increments a counter through a surviving member while successive leaders are

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // redisServer is a Redis process on a Unix socket.

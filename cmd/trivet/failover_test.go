@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // A leader's graceful shutdown fails no request on any member, provided that clients honor Connection: close.

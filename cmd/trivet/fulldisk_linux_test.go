@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // smallDisk mounts a tmpfs of the given size as a member's data directory, and returns a function that resizes

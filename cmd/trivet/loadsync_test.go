@@ -17,7 +17,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // sourceRow is a row of the database that a team moves off. Email and Rank are unique.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // brokenPipe returns a pipe that is full and unread, or whose reader has exited.

@@ -19,7 +19,7 @@ import (
 
 	"trivet/cmd/trivet/internal/hosttune"
 	"trivet/cmd/trivet/internal/proc"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/jepsen-lite/cluster"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // supervisor stands in for systemd, and receives a service's sd_notify messages.

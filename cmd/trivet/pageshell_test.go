@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // pageShell is a reader's shell in a source checkout. Examples are rewritten to use the test's ports; see

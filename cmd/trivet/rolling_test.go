@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // TestRollingRestart restarts the members one at a time under load. No request may fail, be lost or be applied

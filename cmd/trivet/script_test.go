@@ -22,7 +22,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/jepsen-lite/cluster"
 )
 

@@ -25,8 +25,8 @@ import (
 	"trivet/cmd/trivet/internal/admincmd"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
-	"trivet/internal/longtest"
-	"trivet/internal/testports"
+	"trivet/internal/testing/longtest"
+	"trivet/internal/testing/testports"
 )
 
 // securedSite is a working directory with two sets of certificates: certs for a cluster whose initial member is

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // TestSecuringARunningCluster follows docs/secure-a-cluster.md, on real members under

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
-	"trivet/internal/testports"
+	"trivet/internal/testing/longtest"
+	"trivet/internal/testing/testports"
 )
 
 // TestExampleServiceInstancesSeeEachOthersWrites runs the README's scenario on real processes: three members and two instances of

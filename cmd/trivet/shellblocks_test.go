@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/codeblock"
+	"trivet/internal/testing/codeblock"
 	"trivet/tools/kubecheck"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net"
 	"path/filepath"
 
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // address returns the nth instance's address. As on real hosts, all have the same port, unless this

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 const (

@@ -59,8 +59,8 @@ var layers = map[string]layer{
 	"examples":  {dirs: []string{"examples"}, uses: []string{"client", "processes"}},
 	"faults":    {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client", "ports", "processes"}},
 	"tools":     {dirs: []string{"tools"}, uses: []string{"client", "faults", "ports"}},
-	"ports":     {dirs: []string{"internal/testports"}},
-	"processes": {dirs: []string{"internal/procgroup"}},
+	"ports":     {dirs: []string{"internal/testing/testports"}},
+	"processes": {dirs: []string{"internal/testing/procgroup"}},
 }
 
 // layerOf returns a package's layer and the directory that puts it there; "" if it has none.

@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

@@ -14,7 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // event is a change as a watch reports it.

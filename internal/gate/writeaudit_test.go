@@ -24,7 +24,7 @@ import (
 
 	"trivet/httpapi"
 	"trivet/internal/etcdapi"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"

@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"strings"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/jepsen-lite/cluster"
 )
 

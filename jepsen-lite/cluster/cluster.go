@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/jepsen-lite/api"
 	"trivet/jepsen-lite/nemesis"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
 	"trivet/jepsen-lite/nemesis"
 )

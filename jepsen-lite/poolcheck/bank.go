@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // bankStory checks the contract of docs/pool-requests.md with default settings: a request with an idempotency key takes

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // entry is a way to reach a service: through HAProxy or through a PoolTransport.

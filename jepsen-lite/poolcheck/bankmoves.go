@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // These steps move partitions without making any write fail, so a service cannot learn from a 412 that its cache is old.

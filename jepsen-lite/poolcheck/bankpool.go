@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"trivet/client"
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // bankSite is a secured cluster, with an HAProxy in front of the bank's pools. Every program has only the permissions

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"trivet/internal/procgroup"
+	"trivet/internal/testing/procgroup"
 )
 
 // timeout is how long a caller waits for a response.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // localhostTLS returns a certificate for that name, which the members' lack, and makes the drivers trust it.

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/jepsen-lite/cluster"
 )
 

@@ -24,7 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"trivet/client"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // site is two instances of one of the services of docs/web-services.md. Requests alternate between them.

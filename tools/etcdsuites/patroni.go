@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"trivet/etcdsuites/internal/cluster"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	harness "trivet/jepsen-lite/cluster"
 )
 

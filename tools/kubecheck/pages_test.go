@@ -16,7 +16,7 @@ import (
 	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/codeblock"
+	"trivet/internal/testing/codeblock"
 )
 
 // A scene does what a page's prose says around one block, which it runs with paste. The arguments of paste are

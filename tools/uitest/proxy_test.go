@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	harness "trivet/jepsen-lite/cluster"
 )
 

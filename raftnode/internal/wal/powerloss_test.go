@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 )
 
 // powerFiles simulates power loss on real files. Synced data survives, and each sector written since is either

@@ -16,7 +16,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/backup/target"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 	"trivet/trivettest"

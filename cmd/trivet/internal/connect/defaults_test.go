@@ -8,7 +8,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // "No member is listening" is reported only for calls that got no response.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // timeout bounds every wait. Only a failing test reaches it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 func partitionOf(key string) int { return int(crc32.ChecksumIEEE([]byte(key)) % 256) }

@@ -19,7 +19,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/rowfile"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	"trivet/store"
 	"trivet/trivettest"
 )

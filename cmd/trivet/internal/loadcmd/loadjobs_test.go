@@ -26,7 +26,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/internal/longtest"
+	"trivet/internal/testing/longtest"
 	"trivet/store"
 	"trivet/trivettest"
 )

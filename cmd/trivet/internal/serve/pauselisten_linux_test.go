@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // A paused listener refuses connections until it resumes. Resuming fails only if another socket listens on its

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"trivet/etcdsuites/internal/cluster"
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 	harness "trivet/jepsen-lite/cluster"
 )
 

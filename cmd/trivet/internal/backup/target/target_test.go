@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/testports"
+	"trivet/internal/testing/testports"
 )
 
 // startVersitygw starts the S3 service whose program TRIVET_TEST_VERSITYGW names, with the bucket "test".
