@@ -15,7 +15,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 )
 
 var exportFormats = map[string]rowfile.Format{"jsonl": rowfile.JSONLines, "csv": rowfile.SpreadsheetCSV, "raw-csv": rowfile.RawCSV}

@@ -16,8 +16,8 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 	"trivet/store"
 )
 

@@ -15,9 +15,9 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 )
 
 // A comparison validates its input like a load, and keeps the pairs in a pairSpool. The check for duplicates has then

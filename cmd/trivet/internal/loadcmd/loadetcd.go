@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/cmd/trivet/internal/etcdcopy"
+	"trivet/cmd/trivet/internal/loadcmd/etcdcopy"
 	"trivet/store"
 )
 

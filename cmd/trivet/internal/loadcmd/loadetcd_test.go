@@ -15,7 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/etcdcopy"
+	"trivet/cmd/trivet/internal/loadcmd/etcdcopy"
 	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )

@@ -19,9 +19,9 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/cmd/trivet/internal/loadcmd/duplicates"
+	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 	"trivet/internal/queuekey"
 )
 

@@ -18,7 +18,7 @@ import (
 	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 	"trivet/internal/testing/testports"
 	"trivet/store"
 	"trivet/trivettest"

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 	"trivet/internal/units"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 )
 
 // pairSpool keeps pairs in a temporary file, so that a comparison parses its input once, needs no memory for it,

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"trivet/cmd/trivet/internal/duplicates"
+	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 	"trivet/internal/fsspace"
 )
 
