@@ -45,6 +45,7 @@
 //	logentry         the checksum of each log entry
 //	disk             bolt files, locks and directories
 //	raftconf         members and their data directories in Raft configurations
+//	raftlog          raft's log messages, written through slog
 //	health           whether a member is much slower than a quorum
 //	wallclock        the time that a majority of voters has reached
 //	cpu              yielding before a batch is closed

@@ -21,6 +21,7 @@ import (
 
 	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/raftlog"
 	"trivet/raftnode/internal/snapshotdir"
 )
 
@@ -431,7 +432,7 @@ func TestOpenNamesACorruptFile(t *testing.T) {
 // bothSnapshots returns a member's two snapshots, as raft's own store finds them.
 func bothSnapshots(t *testing.T, dir string) (newer, older *raft.SnapshotMeta) {
 	t.Helper()
-	inner, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotdir.Retained, newRaftLog(testLog(t), new(atomic.Bool)))
+	inner, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotdir.Retained, raftlog.New(testLog(t), new(atomic.Bool)))
 	require.NoError(t, err)
 	metas, err := inner.List()
 	require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/raftlog"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
 	"trivet/store"
@@ -146,7 +147,7 @@ func survivorIdentity(d *dataDir, states ...string) (*identity, error) {
 // openRecovery opens the stores and replays them. Unless it fails, the caller must close the storage.
 func openRecovery(d *dataDir, o RecoverOptions, id *identity) (*recovery, Recovery, error) {
 	c := Config{ID: id.ID, DataDir: d.path, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), DiskTimeout: time.Minute}
-	s, err := openStores(d, &c, id, false, wal.OpenToRecover, newRaftLog(c.Logger, new(atomic.Bool)))
+	s, err := openStores(d, &c, id, false, wal.OpenToRecover, raftlog.New(c.Logger, new(atomic.Bool)))
 	if err != nil {
 		return nil, Recovery{}, err
 	}

@@ -1,4 +1,4 @@
-package raftnode
+package raftlog
 
 import (
 	"context"
@@ -17,9 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLog adapts a slog.Logger to raft's hclog.Logger. It lowers each message by one level, because raft's info
-// messages matter only for debugging, and its errors, such as an unreachable peer, are routine in a cluster.
-type raftLog struct {
+// logger implements hclog.Logger.
+type logger struct {
 	to *slog.Logger
 	// quiet demotes all messages to debug. It is set during shutdown, when raft reports every closed
 	// connection.
@@ -30,11 +29,12 @@ type raftLog struct {
 	args       []any
 }
 
-func newRaftLog(to *slog.Logger, quiet *atomic.Bool) hclog.Logger {
-	return &raftLog{to: to.With("part", "raft"), quiet: quiet, lastLogged: new(sync.Map)}
+// New returns a logger that writes to the given one. While quiet is set, all messages have the debug level.
+func New(to *slog.Logger, quiet *atomic.Bool) hclog.Logger {
+	return &logger{to: to.With("part", "raft"), quiet: quiet, lastLogged: new(sync.Map)}
 }
 
-func (l *raftLog) level(level hclog.Level) slog.Level {
+func (l *logger) level(level hclog.Level) slog.Level {
 	if l.quiet.Load() {
 		return slog.LevelDebug
 	}
@@ -50,7 +50,7 @@ func (l *raftLog) level(level hclog.Level) slog.Level {
 	}
 }
 
-func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
+func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
 	switch {
 	case to != slog.LevelWarn:
@@ -116,7 +116,7 @@ const warnEvery = 5 * time.Second
 
 // isRepeat reports whether the same warning was logged within warnEvery. Its subject is the value of its first
 // attribute, usually a peer or an index.
-func (l *raftLog) isRepeat(msg string, args []any) bool {
+func (l *logger) isRepeat(msg string, args []any) bool {
 	if len(args) > 1 {
 		msg = fmt.Sprint(msg, args[1])
 	}
@@ -133,45 +133,45 @@ func (l *raftLog) isRepeat(msg string, args []any) bool {
 	return false
 }
 
-func (l *raftLog) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
-func (l *raftLog) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
-func (l *raftLog) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
-func (l *raftLog) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
-func (l *raftLog) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
+func (l *logger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
+func (l *logger) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
+func (l *logger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, args...) }
+func (l *logger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
+func (l *logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
-func (l *raftLog) enabled(level hclog.Level) bool {
+func (l *logger) enabled(level hclog.Level) bool {
 	return l.to.Enabled(context.Background(), l.level(level))
 }
 
-func (l *raftLog) IsTrace() bool { return l.enabled(hclog.Trace) }
-func (l *raftLog) IsDebug() bool { return l.enabled(hclog.Debug) }
-func (l *raftLog) IsInfo() bool  { return l.enabled(hclog.Info) }
-func (l *raftLog) IsWarn() bool  { return l.enabled(hclog.Warn) }
-func (l *raftLog) IsError() bool { return l.enabled(hclog.Error) }
+func (l *logger) IsTrace() bool { return l.enabled(hclog.Trace) }
+func (l *logger) IsDebug() bool { return l.enabled(hclog.Debug) }
+func (l *logger) IsInfo() bool  { return l.enabled(hclog.Info) }
+func (l *logger) IsWarn() bool  { return l.enabled(hclog.Warn) }
+func (l *logger) IsError() bool { return l.enabled(hclog.Error) }
 
-func (l *raftLog) ImpliedArgs() []any { return l.args }
+func (l *logger) ImpliedArgs() []any { return l.args }
 
-func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{to: l.to.With(args...), quiet: l.quiet, lastLogged: l.lastLogged, name: l.name, args: append(l.args[:len(l.args):len(l.args)], args...)}
+func (l *logger) With(args ...any) hclog.Logger {
+	return &logger{to: l.to.With(args...), quiet: l.quiet, lastLogged: l.lastLogged, name: l.name, args: append(l.args[:len(l.args):len(l.args)], args...)}
 }
 
-func (l *raftLog) Name() string { return l.name }
+func (l *logger) Name() string { return l.name }
 
-func (l *raftLog) Named(name string) hclog.Logger {
+func (l *logger) Named(name string) hclog.Logger {
 	if l.name != "" {
 		name = l.name + "." + name
 	}
 	return l.ResetNamed(name)
 }
 
-func (l *raftLog) ResetNamed(name string) hclog.Logger {
-	return &raftLog{to: l.to, quiet: l.quiet, lastLogged: l.lastLogged, name: name, args: l.args}
+func (l *logger) ResetNamed(name string) hclog.Logger {
+	return &logger{to: l.to, quiet: l.quiet, lastLogged: l.lastLogged, name: name, args: l.args}
 }
 
 // SetLevel does nothing, because the slog.Logger determines the level.
-func (l *raftLog) SetLevel(hclog.Level) {}
+func (l *logger) SetLevel(hclog.Level) {}
 
-func (l *raftLog) GetLevel() hclog.Level {
+func (l *logger) GetLevel() hclog.Level {
 	for _, level := range []hclog.Level{hclog.Trace, hclog.Debug, hclog.Info, hclog.Warn, hclog.Error} {
 		if l.enabled(level) {
 			return level
@@ -180,10 +180,10 @@ func (l *raftLog) GetLevel() hclog.Level {
 	return hclog.Off
 }
 
-func (l *raftLog) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
+func (l *logger) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {
 	return slog.NewLogLogger(l.to.Handler(), slog.LevelInfo)
 }
 
-func (l *raftLog) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
+func (l *logger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return l.StandardLogger(nil).Writer()
 }

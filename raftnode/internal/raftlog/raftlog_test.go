@@ -1,4 +1,4 @@
-package raftnode
+package raftlog
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ func TestRaftLoggerDemotesAndRateLimitsMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		var quiet atomic.Bool
-		l := newRaftLog(slog.New(slog.NewTextHandler(&out, nil)), &quiet).With("node", "n1")
+		l := New(slog.New(slog.NewTextHandler(&out, nil)), &quiet).With("node", "n1")
 		lines := func() int { return strings.Count(out.String(), "\n") }
 
 		l.Info("entering follower state")
@@ -49,7 +49,7 @@ func TestRaftLoggerDemotesAndRateLimitsMessages(t *testing.T) {
 		time.Sleep(warnEvery) // virtual
 		l.Error("failed to heartbeat to", "peer", "n2", "error", "refused")
 		require.Equal(t, 3, lines())
-		require.Len(t, maps.Collect(l.(*raftLog).lastLogged.Range), 1, "old warnings are forgotten")
+		require.Len(t, maps.Collect(l.(*logger).lastLogged.Range), 1, "old warnings are forgotten")
 		out.Reset()
 		server := raft.Server{ID: "n2", Address: raftconf.ServerAddress("host:7171", "0a1b", raftconf.KeyOf(nil))}
 		l.Error("failed to send snapshot to", "peer", server, "error", "refused")
