@@ -248,7 +248,7 @@ func TestSimUnopenableSnapshotStopsOnlyItsReceiver(t *testing.T) {
 		at.Store(leader.ID())
 		follower := s.start(id)
 		time.Sleep(time.Second) // virtual
-		require.Error(s.t, leader.snaps.lastError(), "the scenario")
+		require.Error(s.t, leader.snaps.LastError(), "the scenario")
 		require.NoError(s.t, leader.Err())
 
 		at.Store(id)

@@ -107,7 +107,7 @@ func TestPreviousSnapshotIsDeletedToFitTheLogOrANewSnapshot(t *testing.T) {
 				previous := d.begin(40)
 				require.NoError(t, previous.Close())
 				if beingSent {
-					defer d.snaps.openState(previous.ID()).Close()
+					defer d.snaps.OpenState(previous.ID()).Close()
 				}
 				require.NoError(t, d.begin(0).Close())
 				d.leave(40)
@@ -124,7 +124,7 @@ func TestPreviousAndUnfinishedSnapshotsAreKeptWhileTheDiskHasSpace(t *testing.T)
 	require.NoError(t, d.begin(0).Close())
 	unfinished := d.begin(8)
 	d.fillSegment()
-	require.DirExists(t, filepath.Join(d.snaps.where, previous.ID()))
+	require.DirExists(t, filepath.Join(d.snaps.Where, previous.ID()))
 	require.NoError(t, unfinished.Close())
 }
 
@@ -152,7 +152,7 @@ func TestSnapshotCompletedWhileTheLogAwaitsDiskSpaceFreesThePreviousOne(t *testi
 	d := onSmallDisk(t)
 	previous := d.begin(40)
 	require.NoError(t, previous.Close())
-	defer d.snaps.openState(previous.ID()).Close() // it is being sent
+	defer d.snaps.OpenState(previous.ID()).Close() // it is being sent
 	syncing := d.begin(0)
 	d.leave(40)
 	closed := make(chan error, 1)
@@ -168,7 +168,7 @@ func TestLogOnAFullDiskWaitsForAReaderToReleaseADeletedSnapshot(t *testing.T) {
 	d := onSmallDisk(t)
 	previous := d.begin(40)
 	require.NoError(t, previous.Close())
-	state := d.snaps.openState(previous.ID())
+	state := d.snaps.OpenState(previous.ID())
 	defer state.Close()
 	file, err := state.Reader.(*os.File).SyscallConn()
 	require.NoError(t, err)
@@ -218,7 +218,7 @@ func TestDiskCountsAsFullUntilAFailedSnapshotWouldFit(t *testing.T) {
 // receive transfers a leader's snapshot of the given MiB, and discards it.
 func (d smallDisk) receive(mib int) (unread int, err error) {
 	data := bytes.NewReader(make([]byte, mib<<20))
-	release, err := d.snaps.receive(&raft.InstallSnapshotRequest{
+	release, err := d.snaps.Receive(&raft.InstallSnapshotRequest{
 		SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 100, LastLogTerm: 1, Size: data.Size(),
 		Configuration: raft.EncodeConfiguration(raft.Configuration{}),
 	}, data)

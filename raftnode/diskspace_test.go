@@ -18,7 +18,7 @@ func TestSimSnapshotSizeEstimateIncludesTheHistory(t *testing.T) {
 		n := s.leader()
 		check := func(when string) {
 			require.NoError(s.t, n.snapshot())
-			require.InDelta(s.t, n.snaps.bytes.Load(), n.disk.RetainedBytes(), valueBytes, when)
+			require.InDelta(s.t, n.snaps.Bytes(), n.disk.RetainedBytes(), valueBytes, when)
 			time.Sleep(2 * time.Second) // virtual
 			require.InDelta(s.t, room, n.disk.Budget().RoomBytes, valueBytes, when)
 		}

@@ -3,12 +3,8 @@ package raftnode
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
 	"runtime"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
@@ -79,41 +75,4 @@ func (n *Node) awaitLoaded(ctx context.Context, c Consistency) error {
 		return nil
 	}
 	return cmp.Or[error](n.stopped(), store.NotLoaded())
-}
-
-// openedSnapshot carries a snapshot's ID along with its reader, so that it can be reopened.
-type openedSnapshot struct {
-	io.ReadCloser
-	id string
-}
-
-// reopen returns a second reader of the snapshot that raft has passed to fsm.Restore. Its reads fail once the
-// member stops.
-func (s *snapshotStore) reopen(r io.ReadCloser) (io.ReadCloser, error) {
-	if w, ok := r.(raft.ReadCloserWrapper); ok {
-		r = w.WrappedReadCloser()
-	}
-	opened, ok := r.(openedSnapshot)
-	if !ok {
-		return nil, errors.New("the snapshot is not from the snapshot store")
-	}
-	_, again, err := s.SnapshotStore.Open(opened.id)
-	if err != nil {
-		return nil, err
-	}
-	return untilStopped{again, s.stopped}, nil
-}
-
-type untilStopped struct {
-	io.ReadCloser
-	stopped <-chan struct{}
-}
-
-func (r untilStopped) Read(b []byte) (int, error) {
-	select {
-	case <-r.stopped:
-		return 0, errStopped
-	default:
-		return r.ReadCloser.Read(b)
-	}
 }

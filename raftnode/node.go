@@ -21,6 +21,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/readindex"
+	"trivet/raftnode/internal/snapshotdir"
 	"trivet/raftnode/internal/statecheck"
 	"trivet/raftnode/internal/transport"
 	"trivet/raftnode/internal/wallclock"
@@ -40,7 +41,7 @@ type Node struct {
 	storage      *storage
 	logs         *raftstore.Log
 	stable       *raftstore.Stable
-	snaps        *snapshotStore
+	snaps        *snapshotdir.Store
 	port         *peer.Port
 	peers        *peer.Clients
 	transport    *transport.Transport

@@ -90,7 +90,7 @@ func (m member) TakeSnapshot() error { return m.n.takeSnapshot() }
 
 func (m member) Snapshots() diskguard.Snapshots {
 	s := m.n.snaps
-	return diskguard.Snapshots{LatestBytes: uint64(s.bytes.Load()), PartialBytes: uint64(s.partial.Load()), Writing: m.n.WritesSnapshot()}
+	return diskguard.Snapshots{LatestBytes: uint64(s.Bytes()), PartialBytes: uint64(s.PartialBytes()), Writing: m.n.WritesSnapshot()}
 }
 
 func (m member) ResetElectionTimeout() {

@@ -41,7 +41,7 @@ func runWithSnapshotNeeded(t *testing.T, f func(s *sim, behind string, write fun
 func (s *sim) startReceiving(id string, rate int) *Node {
 	s.net.Shape(id, memnet.Shape{Rate: rate})
 	n := s.start(id)
-	for n.snaps.partial.Load() == 0 {
+	for n.snaps.PartialBytes() == 0 {
 		time.Sleep(time.Millisecond) // virtual
 	}
 	return n
@@ -62,7 +62,7 @@ func TestSimFollowerVotesWhileItReceivesASnapshot(t *testing.T) {
 				require.Nil(s.t, simPut(healthy, "k", "v", 5*time.Second))
 				_, err := simGet(n, "k", 5*time.Second)
 				require.NoError(s.t, err)
-				require.Zero(s.t, n.snaps.partial.Load(), "the first transfer's space is freed")
+				require.Zero(s.t, n.snaps.PartialBytes(), "the first transfer's space is freed")
 			})
 		})
 	}
@@ -112,9 +112,9 @@ func TestSimSlowSnapshotTransferDoesNotTimeOut(t *testing.T) {
 		s.net.Window = 1 << 20
 		s.net.Mu.Unlock()
 		n := s.startReceiving(behind, 48<<10)
-		for received := int64(0); n.store.Index() < n.snaps.begun.Load(); time.Sleep(time.Second) { // virtual
-			require.GreaterOrEqual(s.t, n.snaps.partial.Load(), received, "the transfer started again")
-			received = n.snaps.partial.Load()
+		for received := int64(0); n.store.Index() < n.snaps.Begun(); time.Sleep(time.Second) { // virtual
+			require.GreaterOrEqual(s.t, n.snaps.PartialBytes(), received, "the transfer started again")
+			received = n.snaps.PartialBytes()
 		}
 		s.converge()
 	})

@@ -79,7 +79,7 @@ func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	if err == nil && n.store.Loading() { // the state was dropped during the wait
 		proof, err = Proof{}, store.NotLoaded()
 	}
-	if p, ok := err.(*trivetpb.Problem); ok && p.Code == trivetpb.Code_TIMEOUT && n.snaps.begun.Load() > n.store.Index() {
+	if p, ok := err.(*trivetpb.Problem); ok && p.Code == trivetpb.Code_TIMEOUT && n.snaps.Begun() > n.store.Index() {
 		err = &trivetpb.Problem{Code: p.Code, Detail: "the read timed out while this member was receiving a snapshot: use another member"}
 	}
 	n.counters.read(proof, err)

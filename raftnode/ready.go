@@ -84,12 +84,12 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	} else if err := n.failover.LeaderUnreachable(leader); err != nil {
 		add("cannot reach the leader", ": "+err.Error())
 	}
-	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
+	snapshot, commit, applied := n.snaps.Begun(), n.raft.CommitIndex(), n.store.Index()
 	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
 	case n.store.Loading():
 		add("loading a snapshot", "")
-	case snapshot > applied && n.snaps.partial.Load() >= 1<<20:
-		add("receiving a snapshot from the leader", fmt.Sprintf(": %d MiB so far", n.snaps.partial.Load()>>20))
+	case snapshot > applied && n.snaps.PartialBytes() >= 1<<20:
+		add("receiving a snapshot from the leader", fmt.Sprintf(": %d MiB so far", n.snaps.PartialBytes()>>20))
 	case snapshot > applied: // raft learns of no commits during the transfer
 		add("receiving a snapshot from the leader", "")
 	case applied == 0:

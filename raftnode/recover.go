@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftlog"
 	"trivet/raftnode/internal/raftstore"
+	"trivet/raftnode/internal/snapshotdir"
 	"trivet/raftnode/internal/wal"
 	"trivet/store"
 )
@@ -213,7 +215,7 @@ type recovery struct {
 	store   *store.Store
 	logs    *raftstore.Log
 	stable  *raftstore.Stable
-	snaps   *snapshotStore
+	snaps   *snapshotdir.Store
 	last    uint64
 	term    uint64
 	before  raft.Configuration
@@ -241,7 +243,7 @@ func (r *recovery) open(c *Config) error {
 	if err := r.stable.Claim(c.ID, false); err != nil {
 		return err
 	}
-	r.snaps = &snapshotStore{SnapshotStore: s.snapshots, where: s.snapWhere, taken: r.logs.Snapshot}
+	r.snaps = &snapshotdir.Store{SnapshotStore: s.snapshots, Where: s.snapWhere, Context: context.Background(), Taken: r.logs.Snapshot}
 	metas, err := r.snaps.List()
 	if err != nil {
 		return err
@@ -249,7 +251,7 @@ func (r *recovery) open(c *Config) error {
 	if len(metas) > 0 {
 		r.before, r.last, r.term = metas[0].Configuration, metas[0].Index, metas[0].Term
 	}
-	if err := adoptSnapshot(r.snaps, r.stable); err != nil {
+	if err := r.snaps.AdoptNewest(r.stable); err != nil {
 		return err
 	}
 	if _, err := checkLog(s, r.logs, r.snaps); err != nil || len(metas) == 0 {
@@ -321,8 +323,8 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 		return err
 	}
 	metas, err := r.snaps.List()
-	if err == nil && (len(metas) == 0 || !r.snaps.isNewest(metas[0].ID)) {
-		err = fmt.Errorf("the recovered snapshot is not the newest in %s: recover from another member, or restore a backup", r.snaps.where)
+	if err == nil && (len(metas) == 0 || metas[0].ID != r.snaps.Newest().ID) {
+		err = fmt.Errorf("the recovered snapshot is not the newest in %s: recover from another member, or restore a backup", r.snaps.Where)
 	}
 	if err != nil {
 		return err

@@ -84,7 +84,7 @@ func (r *recovery) loadSnapshot() error {
 		err = errors.New("its index does not match its meta.json")
 	}
 	if err != nil {
-		return fmt.Errorf("latest snapshot in %s: %w", r.snaps.where, err)
+		return fmt.Errorf("latest snapshot in %s: %w", r.snaps.Where, err)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func TestSimBackupUploadCausesNoSnapshotUntilItEnds(t *testing.T) {
 			require.NoError(s.t, err)
 			require.Nil(s.t, results[0].Problem)
 			time.Sleep(time.Second) // virtual
-			return n.snaps.begun.Load() > 0
+			return n.snaps.Begun() > 0
 		}
 		require.False(s.t, snapshotAfter(&trivetpb.Command{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{Upload: 1, Data: make([]byte, 100<<10)}}}))
 		require.True(s.t, snapshotAfter(&trivetpb.Command{Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{Upload: 1}}}))

@@ -63,7 +63,7 @@ func (n *Node) judgeHealth() {
 			Leader:        n.leaderID(),
 			LeadsTerm:     n.leads(),
 			Ready:         len(reasons) == 0,
-			Snapshotting:  n.disk.Snapshotting() || n.snaps.begun.Load() > n.store.Index() || n.store.Loading(),
+			Snapshotting:  n.disk.Snapshotting() || n.snaps.Begun() > n.store.Index() || n.store.Loading(),
 			CPUs:          usage.lap(),
 			CPULimit:      cpuLimit,
 			Applied:       n.store.Index(),

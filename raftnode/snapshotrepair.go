@@ -25,9 +25,9 @@ const (
 func (n *Node) repairSnapshots() {
 	for {
 		select {
-		case <-n.snaps.suspect:
+		case <-n.snaps.Suspect:
 		case <-time.After(snapshotListInterval):
-			if _, err := n.snaps.list(); err == nil {
+			if n.snaps.CheckFiles() == nil {
 				continue
 			}
 		case <-n.ctx.Done():
@@ -53,7 +53,7 @@ func (n *Node) repairSnapshots() {
 func (n *Node) repairSnapshot() (intact bool) {
 	n.snapshotting <- struct{}{}
 	defer func() { <-n.snapshotting }()
-	err := n.snaps.check()
+	err := n.snaps.Check()
 	if err == nil || n.ctx.Err() != nil {
 		return true
 	}
@@ -68,7 +68,7 @@ func (n *Node) repairSnapshot() (intact bool) {
 // replaceSnapshot writes a new snapshot. If nothing was applied since the newest snapshot, it bypasses raft,
 // which refuses to take one in that case after a restart.
 func (n *Node) replaceSnapshot() error {
-	m, before := n.snaps.newestMeta(), n.store.Stats().Index
+	m, before := n.snaps.Newest(), n.store.Stats().Index
 	view, err := n.store.View(0)
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ var snapshotCorruptions = map[string]func(dir string) error{
 }
 
 func (s *sim) corruptSnapshot(n *Node, corruption string) {
-	require.NoError(s.t, snapshotCorruptions[corruption](filepath.Join(n.snaps.where, n.snaps.newestMeta().ID)))
+	require.NoError(s.t, snapshotCorruptions[corruption](filepath.Join(n.snaps.Where, n.snaps.Newest().ID)))
 }
 
 // leaveBehind stops a follower, and compacts the entries that it needs.
@@ -84,9 +84,9 @@ func TestSimAMissingSnapshotIsReplacedBeforeItIsNeeded(t *testing.T) {
 		s.converge()
 		n := s.leader()
 		snapshotAndEmptyLog(s.t, n)
-		intact := n.snaps.newestMeta().ID
+		intact := n.snaps.Newest().ID
 		time.Sleep(2 * snapshotListInterval) // virtual
-		require.True(s.t, n.snaps.isNewest(intact))
+		require.Equal(s.t, intact, n.snaps.Newest().ID)
 		require.Zero(s.t, n.Stats().SnapshotFailures)
 
 		s.corruptSnapshot(n, "all deleted")

@@ -216,7 +216,7 @@ func TestSimFollowerIsNotReadyWhileCatchingUpFromTheLog(t *testing.T) {
 			require.True(t, time.Now().Before(limit), behind.Ready(maxLag))
 		}
 		require.GreaterOrEqual(t, behind.store.Index()+maxLag, uint64(entries))
-		require.Zero(t, behind.snaps.begun.Load(), "it has caught up by a snapshot")
+		require.Zero(t, behind.snaps.Begun(), "it has caught up by a snapshot")
 	})
 }
 

@@ -1,15 +1,12 @@
 package raftnode
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/trivetpb"
@@ -79,21 +76,6 @@ func TestOpenCallsTheRestoringHook(t *testing.T) {
 	require.Len(t, told, 2)
 	require.Equal(t, 2, over)
 }
-
-// Stopping the member aborts the snapshot being written.
-func TestAStopDoesNotWaitForASnapshot(t *testing.T) {
-	ctx, stop := context.WithCancel(t.Context())
-	sink := &snapshotSink{SnapshotSink: discardSink{}, store: &snapshotStore{stopped: ctx.Done()}}
-	_, err := sink.Write([]byte("x"))
-	require.NoError(t, err)
-	stop()
-	_, err = sink.Write([]byte("x"))
-	require.True(t, errors.Is(err, errStopped))
-}
-
-type discardSink struct{ raft.SnapshotSink }
-
-func (discardSink) Write(p []byte) (int, error) { return len(p), nil }
 
 func TestSnapshotDirectoryIsReadableOnlyByItsOwner(t *testing.T) {
 	dir, err := os.Stat(filepath.Join(snapshotted(t), "snapshots"))

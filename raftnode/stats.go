@@ -215,7 +215,7 @@ func (n *Node) LogDirect() bool {
 }
 
 // WritesSnapshot reports whether a snapshot is being written or received. It does not block.
-func (n *Node) WritesSnapshot() bool { return n.snaps.writing.Load() > 0 }
+func (n *Node) WritesSnapshot() bool { return n.snaps.Writing() }
 
 // Stats returns the member's metrics. It is cheap to call.
 func (n *Node) Stats() Stats {
@@ -229,7 +229,7 @@ func (n *Node) Stats() Stats {
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),
 		SnapshotSeconds: c.snapshots.seconds(), SnapshotFailures: c.snapshotFailures.Load(), SnapshotUnloadable: n.disk.Unloadable(),
-		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.bytes.Load(), SnapshotCopiedBytes: c.snapshotCopied.Load(),
+		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.Bytes(), SnapshotCopiedBytes: c.snapshotCopied.Load(),
 		Confirmations: reads.Confirms.Done, ConfirmationsFailed: reads.Confirms.Failed,
 		Asks: reads.Asks.Done, AsksFailed: reads.Asks.Failed,
 		ConfirmedByAsker: reads.ConfirmedByAsker,

@@ -67,7 +67,7 @@ func (n *Node) snapshot() error {
 // its link is slower than the write rate, so it would never catch up. The disk budget (BacklogBytes) may lower
 // that limit.
 func (n *Node) neededByFollowers() (oldest uint64) {
-	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
+	most := 2*(n.snaps.Bytes()+n.cfg.SnapshotBytes) + 1<<20
 	if b := n.disk.Budget(); b.SizeBytes > 0 {
 		most = min(most, int64(b.BacklogBytes))
 	}
@@ -82,7 +82,7 @@ func (n *Node) neededByFollowers() (oldest uint64) {
 // snapshotBeforeStop takes a last snapshot if that is worthwhile, and waits for it until ctx is done. Without
 // it, the next start replays more of the log, or fails if the newest snapshot is unreadable.
 func (n *Node) snapshotBeforeStop(ctx context.Context) {
-	if !n.disk.SnapshotBeforeStop() && !n.snaps.knownUnreadable() {
+	if !n.disk.SnapshotBeforeStop() && !n.snaps.KnownUnreadable() {
 		return
 	}
 	taken := make(chan error, 1)

@@ -36,6 +36,6 @@ func TestSimAnExpensiveBatchIsSpreadOverEntriesAndAppliedOnce(t *testing.T) {
 			require.Greater(s.t, leader.store.Index()-before, uint64(5))
 		}
 		s.converge()
-		require.NotZero(s.t, leader.snaps.begun.Load(), "a short log that is slow to replay causes a snapshot")
+		require.NotZero(s.t, leader.snaps.Begun(), "a short log that is slow to replay causes a snapshot")
 	})
 }

@@ -102,6 +102,22 @@ func (g *Guard) rescueSegment(cause error) {
 	}
 }
 
+// PrepareWrites returns a function to call before each write of one snapshot. That function frees space for the
+// write, and returns ErrLogNeedsSpace if the snapshot must be aborted.
+func (g *Guard) PrepareWrites() func(bytes int) error {
+	var size, prepared int64
+	return func(bytes int) error {
+		if size += int64(bytes); size > prepared {
+			prepared = size + CheckBytes
+			g.PrepareSnapshot(uint64(bytes) + 2*CheckBytes) // with a margin for buffered data and other writers
+		}
+		if g.Rescuing() {
+			return ErrLogNeedsSpace
+		}
+		return nil
+	}
+}
+
 // PrepareSnapshot frees space for the next bytes of a snapshot, taken here or sent by the leader.
 func (g *Guard) PrepareSnapshot(bytes uint64) {
 	if d := g.cfg.SnapshotDir; d != nil && !g.reclaim(func() uint64 { return bytes }, false, g.cfg.Timeout) {

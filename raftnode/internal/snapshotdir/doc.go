@@ -13,5 +13,6 @@
 //   - meta.json is verified on every read.
 //   - A directory gets its final name only after its contents are synced.
 //
-// dir.go reads snapshots, and sink.go writes them.
+// dir.go reads snapshots, and sink.go writes them. store.go wraps a directory for raft, and tracks the snapshots
+// that are being written, received or read.
 package snapshotdir
