@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -147,7 +148,7 @@ func (n *Node) pauseReason() string {
 	case n.hasAddress(a.Member):
 		outlook = "waiting for that member to confirm or refute this at its configured address"
 	case unverifiable:
-		outlook = "this member has no address for that peer and cannot check the report, so it will not resume by itself; " + replaceAdvice
+		outlook = "this member has no address for that peer and cannot check the report, so it will not resume by itself; " + datadir.ReplaceAdvice
 	default:
 		outlook = "this member has no address for that peer, and is waiting for the other voters to respond and for that peer to stop calling"
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -76,18 +77,11 @@ var errPaused = errors.New("this member is paused")
 // (accusations.go), or has found a successor (successor.go).
 func (n *Node) refusesPeers() bool { return n.accusations.paused.Load() || n.successor.deciding() }
 
-// foreignDirError is returned when a member is started on another member's data directory.
-type foreignDirError struct{ dir, owner, cluster, id string }
-
-func (e *foreignDirError) Error() string {
-	return fmt.Sprintf("data directory %s belongs to member %s of cluster %s, not to %s", e.dir, e.owner, e.cluster, e.id)
-}
-
 // NeverAgain reports whether an error from Open or Node.Err is permanent, so that a restart cannot
 // help: the member was removed, or its data directory is unknown to the cluster, an older copy, or
 // another member's, or a recovery has replaced its cluster. Other errors, such as a full disk, may be temporary.
 func NeverAgain(err error) bool {
-	foreign := (*foreignDirError)(nil)
+	foreign := (*datadir.ForeignError)(nil)
 	return errors.Is(err, ErrRemoved) || errors.Is(err, errRolledBack) || errors.Is(err, errDataDirRejected) || errors.Is(err, errClusterReplaced) ||
 		errors.As(err, &foreign)
 }
@@ -99,10 +93,10 @@ var _ peer.Members = peerAdmission{}
 
 // Introduce fills in this member's identity, and returns the handler for the peer's response.
 func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply func(*trivetpb.HelloReply) error) {
-	h.Incarnation, h.JoinedAt = n.storage.incarnation, n.storage.joinedAt
+	h.Incarnation, h.JoinedAt = n.storage.Incarnation, n.storage.JoinedAt
 	h.ConfigIndex = n.confs.Claim()
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
-	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.cluster)
+	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.Cluster)
 	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
 	h.Introductions, h.Starts = n.witness.introductions(), n.witness.starts
 	round := n.bootstrapper.currentRound()
@@ -115,12 +109,12 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 	// A caller that has bootstrapped proves that a cluster is already running, possibly a duplicate
 	// (splitbrain.go). But while this member is forming, calls from the other initial members are left to the
 	// bootstrapper.
-	if !h.Forming && (!n.forming() || n.storage.peers[h.From] == "") {
+	if !h.Forming && (!n.forming() || n.storage.Peers[h.From] == "") {
 		n.observeCluster(h.ClusterId, h.From, h.Address)
 	}
 	same := n.sameCluster(h)
 	if r.ClusterId = n.ClusterID(); !same {
-		peer.RefuseCluster(h, r, n.cfg.ID, cmp.Or(r.ClusterId, n.storage.cluster))
+		peer.RefuseCluster(h, r, n.cfg.ID, cmp.Or(r.ClusterId, n.storage.Cluster))
 		r.Successor = n.succeeds(h.ClusterId)
 	}
 	return !same
@@ -130,7 +124,7 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	k := n.confs.Known()
 	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
-	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
+	r.Incarnation, r.JoinedAt = n.storage.Incarnation, n.storage.JoinedAt
 	r.Forming, r.Starting = n.forming(), n.successor.starting()
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
 		return
@@ -147,7 +141,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		return
 	}
 	known, listed := raftconf.ServerOf(k.Newest, h.From)
-	if at := n.storage.peers[h.From]; r.Forming && at != "" {
+	if at := n.storage.Peers[h.From]; r.Forming && at != "" {
 		known, listed = raft.Server{Address: raft.ServerAddress(at)}, true
 	}
 	switch {
@@ -157,7 +151,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		if raftconf.HasServer(k.Certain, h.From) {
 			r.Refused = fmt.Sprintf("member %s has a different data directory as of log entry %d", h.From, k.Index)
 		}
-	case !r.Admitted && h.ConfigIndex < n.storage.joinedAt && n.storage.peers[h.From] == "":
+	case !r.Admitted && h.ConfigIndex < n.storage.JoinedAt && n.storage.Peers[h.From] == "":
 		r.Refused = fmt.Sprintf("%s was not a member of the cluster when %s joined it", h.From, n.cfg.ID)
 	case h.Forming:
 		n.respondToForming(k, h, r)

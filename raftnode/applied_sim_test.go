@@ -234,7 +234,7 @@ func (u unopenable) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 func TestSimUnopenableSnapshotStopsOnlyItsReceiver(t *testing.T) {
 	var at atomic.Value
 	configure := func(c *Config) {
-		c.storage.snapshots = unopenable{c.storage.snapshots, func() bool { return at.Load() == c.ID }}
+		c.storage.Snapshots = unopenable{c.storage.Snapshots, func() bool { return at.Load() == c.ID }}
 	}
 	runSim(t, 3, configure, func(s *sim) {
 		s.slow(time.Millisecond, time.Millisecond)

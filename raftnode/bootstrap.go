@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -55,11 +56,11 @@ type bootstrapResponse struct {
 	proposal    map[string]string
 }
 
-func newBootstrapper(self string, s *storage) *bootstrapper {
-	b := &bootstrapper{origin: s.cluster, self: self, incarnation: s.incarnation, ids: slices.Sorted(maps.Keys(s.peers)), responses: map[string]bootstrapResponse{}}
+func newBootstrapper(self string, s *datadir.Storage) *bootstrapper {
+	b := &bootstrapper{origin: s.Cluster, self: self, incarnation: s.Incarnation, ids: slices.Sorted(maps.Keys(s.Peers)), responses: map[string]bootstrapResponse{}}
 	b.updateProposal()
-	if s.formed {
-		b.proposal, b.final = s.incarnations, true
+	if s.Formed {
+		b.proposal, b.final = s.Incarnations, true
 	}
 	return b
 }
@@ -202,7 +203,7 @@ func (n *Node) forming() bool { return !n.formed.Load() }
 // respondToForming responds to an initial member that has not bootstrapped yet.
 func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	s, listed := raftconf.ServerOf(k.Certain, h.From)
-	established := !r.Forming && !n.storage.awaitsConfiguration.Load() // until then, a quorum may not have bootstrapped
+	established := !r.Forming && !n.storage.AwaitsConfiguration.Load() // until then, a quorum may not have bootstrapped
 	switch {
 	case established && listed && raftconf.IncarnationOf(s) != "" && raftconf.MatchesIncarnation(s, h.Incarnation):
 		r.Named = true
@@ -239,7 +240,7 @@ func (n *Node) absent() []string {
 func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configuration {
 	var conf raft.Configuration
 	for _, id := range n.bootstrapper.ids {
-		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(n.storage.peers[id], incarnations[id], "")})
+		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(n.storage.Peers[id], incarnations[id], "")})
 	}
 	return conf
 }
@@ -249,16 +250,16 @@ func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configu
 // writing the configuration. Otherwise form bootstraps later.
 func (n *Node) bootstrap(rc *raft.Config) error {
 	s := n.storage
-	if s.joins || !s.awaitsConfiguration.Load() {
+	if s.Joins || !s.AwaitsConfiguration.Load() {
 		n.formed.Store(true)
 		return nil
 	}
-	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) {
+	if !s.Formed && (len(s.Peers) > 1 || n.cfg.FindClusters != nil) {
 		return nil // Node.form bootstraps once the initial members agree
 	}
-	if !s.formed {
-		s.incarnations = n.bootstrapper.currentProposal()
-		if err := n.setFormed(s.incarnations); err != nil {
+	if !s.Formed {
+		s.Incarnations = n.bootstrapper.currentProposal()
+		if err := n.setFormed(s.Incarnations); err != nil {
 			return err
 		}
 	}
@@ -269,7 +270,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 	if metas, err := n.snaps.List(); err != nil || len(metas) > 0 {
 		return err
 	}
-	conf := n.initialConfiguration(s.incarnations)
+	conf := n.initialConfiguration(s.Incarnations)
 	var err error
 	if n.stable.Term == 1 {
 		// The process ended between raft's two writes, of the term and of the entry.
@@ -288,7 +289,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 // setFormed records the agreed incarnations, and the cluster ID that is derived from them.
 func (n *Node) setFormed(incarnations map[string]string) error {
 	cluster := n.bootstrapper.clusterID()
-	err := n.storage.setFormed(cluster, incarnations)
+	err := n.storage.SetFormed(cluster, incarnations)
 	if err == nil {
 		n.cluster.Store(&cluster)
 	}
@@ -309,7 +310,7 @@ const (
 // form calls the other initial members until all agree, and then bootstraps. It ends without bootstrapping if
 // it finds a running cluster.
 func (n *Node) form() {
-	if n.forming() && len(n.storage.peers) == 1 {
+	if n.forming() && len(n.storage.Peers) == 1 {
 		// A sole initial member has no peer that could object to a second bootstrap. But if its ID belongs to a
 		// running cluster, that cluster's members call this address at least once per heartbeat timeout, so
 		// wait for such a call.
@@ -409,7 +410,7 @@ func (n *Node) writeInitialConfiguration() {
 // one that includes this member. The member then gets its log from the leader.
 func (n *Node) joinBootstrapped() {
 	cluster := n.bootstrapper.clusterID()
-	if err := n.storage.setJoinedCluster(cluster); err != nil {
+	if err := n.storage.SetJoinedCluster(cluster); err != nil {
 		n.fail(fmt.Errorf("recording the bootstrap by the other members: %w", err))
 		return
 	}

@@ -144,7 +144,7 @@ func TestSimInitialMemberStopsIfItsPeersAreAnotherCluster(t *testing.T) {
 	other := false
 	change := func(c *Config) {
 		if other {
-			c.storage.cluster = "another"
+			c.storage.Cluster = "another"
 		}
 	}
 	runSimWith(t, 3, 0, change, func(s *sim) {

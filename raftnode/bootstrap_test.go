@@ -9,6 +9,7 @@ import (
 
 	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 )
 
 // A model of the initial members' agreement (bootstrapper), with arbitrary delays, crashes and wiped
@@ -67,7 +68,7 @@ func (w *bootstrapModel) wipe(m *initialMember) {
 
 func (w *bootstrapModel) start(m *initialMember) {
 	m.run++
-	m.f = newBootstrapper(m.id, &storage{incarnation: m.incarnation, peers: w.peers, formed: m.incarnations != nil, incarnations: m.incarnations})
+	m.f = newBootstrapper(m.id, &datadir.Storage{Incarnation: m.incarnation, Peers: w.peers, Formed: m.incarnations != nil, Incarnations: m.incarnations})
 	w.tell("%s starts", m.id)
 }
 
@@ -240,7 +241,7 @@ func runFirstMembers(t *testing.T, seed int64, verbose bool) *bootstrapModel {
 // A response from an earlier round is not agreement, because this member had another proposal then, and may
 // have sent it to the others.
 func TestBootstrapIgnoresResponsesOfEarlierRounds(t *testing.T) {
-	f := newBootstrapper("n1", &storage{incarnation: "a", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
+	f := newBootstrapper("n1", &datadir.Storage{Incarnation: "a", Peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	lost := map[string]string{"n1": "a", "n2": "b", "n3": "c"}
 	kept := map[string]string{"n1": "a", "n2": "d", "n3": "c"}
 	forming := func(incarnation string, holds map[string]string) *trivetpb.HelloReply {
@@ -270,13 +271,13 @@ func TestBootstrapIgnoresResponsesOfEarlierRounds(t *testing.T) {
 // A member that finds two different final proposals adopts neither. Nor does it adopt one that lacks its own
 // incarnation.
 func TestBootstrapAdoptsNoFinalProposalThatConflictsOrOmitsItsIncarnation(t *testing.T) {
-	f := newBootstrapper("n3", &storage{incarnation: "c", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
+	f := newBootstrapper("n3", &datadir.Storage{Incarnation: "c", Peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for range 3 {
 		f.addResponse("n1", f.currentRound(), &trivetpb.HelloReply{Incarnation: "a", Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})
 		f.addResponse("n2", f.currentRound(), &trivetpb.HelloReply{Incarnation: "e", Folders: map[string]string{"n1": "d", "n2": "e", "n3": "c"}})
 		require.False(t, f.decide())
 	}
-	f = newBootstrapper("n3", &storage{incarnation: "x", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
+	f = newBootstrapper("n3", &datadir.Storage{Incarnation: "x", Peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for _, id := range []string{"n1", "n2", "n1", "n2"} {
 		f.addResponse(id, f.currentRound(), &trivetpb.HelloReply{Incarnation: map[string]string{"n1": "a", "n2": "b"}[id],
 			Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})

@@ -132,7 +132,7 @@ func accuseAs(n *Node, from *simMember, change func(*trivetpb.Hello)) {
 func falseEvidence(n *Node) map[string]func(*trivetpb.Hello) {
 	return map[string]func(*trivetpb.Hello){
 		"rollback": func(h *trivetpb.Hello) {
-			h.Seen = &trivetpb.Progress{Incarnation: n.storage.incarnation, Start: n.progress().Start + 1}
+			h.Seen = &trivetpb.Progress{Incarnation: n.storage.Incarnation, Start: n.progress().Start + 1}
 		},
 		"fork": func(h *trivetpb.Hello) { h.Terms = []*trivetpb.Progress{{Term: 1000, Index: 2}} },
 	}

@@ -59,12 +59,12 @@ func (n *Node) ClusterID() string {
 // Origin returns the ID that releases before level 7 gave to a cluster with the same initial members and
 // cluster token. It is empty if this member joined later, or if the release that created its data directory
 // recorded no origin.
-func (n *Node) Origin() string { return n.storage.origin }
+func (n *Node) Origin() string { return n.storage.Origin }
 
 // RecoveredFrom returns the IDs of the clusters that this one was recovered or restored from,
 // oldest first. Their clients should continue with this one.
 func (n *Node) RecoveredFrom() []string {
-	ids := slices.Clone(n.storage.recoveredFrom)
+	ids := slices.Clone(n.storage.RecoveredFrom)
 	for _, id := range n.store.Lineage().Ancestors {
 		if !slices.Contains(ids, id) {
 			ids = append(ids, id)

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
@@ -118,7 +119,7 @@ type Config struct {
 	// Hooks for tests in virtual time. storage replaces DataDir, and clockSkew offsets the wall clock.
 	// onApplied receives each applied index and state hash, onLeading each term whose term-start entry this
 	// leader has applied, and onEntry each entry before it is applied, which it may modify.
-	storage   *storage
+	storage   *datadir.Storage
 	onApplied func(index, hash uint64)
 	onLeading func(term uint64)
 	clockSkew func() time.Duration
@@ -206,8 +207,8 @@ const DefaultSnapshotBytes = diskguard.DefaultLogBytes
 
 // Values of Config.LogStore.
 const (
-	LogStoreWAL    = "wal"
-	LogStoreBoltDB = "boltdb"
+	LogStoreWAL    = datadir.LogStoreWAL
+	LogStoreBoltDB = datadir.LogStoreBoltDB
 )
 
 // ParseInitialCluster parses a list such as "n1=127.0.0.1:7171,n2=127.0.0.1:7172". It ignores

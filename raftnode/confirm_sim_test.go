@@ -59,7 +59,7 @@ func TestSimReadIndexRequestCountsAsAckOnlyIfVoterTermAndIncarnationMatch(t *tes
 		require.NoError(t, leader.raft.DemoteVoter(raft.ServerID(g.ID()), 0, time.Second).Error())
 		require.NoError(t, leader.raft.AddVoter("n9", "n9:1#abc", 0, 0).Error()) // votes, and never runs
 		term := leader.leads()
-		is := func(n *Node) peer.Caller { return peer.Caller{ID: n.ID(), Incarnation: n.storage.incarnation} }
+		is := func(n *Node) peer.Caller { return peer.Caller{ID: n.ID(), Incarnation: n.storage.Incarnation} }
 		counts := func(who peer.Caller, term uint64) bool {
 			return leader.reads.ReadIndexAtOnce(who, &trivetpb.ReadIndexRequest{Term: term}) != nil
 		}

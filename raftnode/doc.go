@@ -39,6 +39,7 @@
 //	groupcommit      queueing, batching and retrying of writes
 //	transport        Raft messages between members
 //	peer             the peer port, shared by Raft and Trivet's own requests
+//	datadir          the data directory, and the member's identity in it
 //	raftstore        checked wrappers around the log store and the stable store
 //	wal              the log on disk
 //	snapshotdir      snapshots on disk
@@ -53,7 +54,7 @@
 //
 // # Where to read
 //
-// Lifecycle: node.go, lifecycle.go, open.go, config.go, storage.go and datadir.go.
+// Lifecycle: node.go, lifecycle.go, open.go, config.go and package datadir.
 //
 // Writes: Node.Propose queues a command. On the leader a batch becomes a log entry, which is written while it
 // is replicated (raftstore/writebehind.go). A follower sends the batch to the leader (forward.go). apply.go

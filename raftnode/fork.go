@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/raftconf"
 )
 
@@ -48,11 +49,11 @@ func lastTerm(terms []*trivetpb.Progress) uint64 {
 // sign is a log that has reached the index of the member's admission, but whose only voter is still an earlier
 // incarnation of its ID. Raft would not notice the divergence, because the terms may equal the cluster's.
 func (n *Node) checkSelfElection() error {
-	if at := n.storage.joinedAt; at <= 1 || n.raft.LastIndex() < at || !n.confs.PredecessorVotes() || len(raftconf.Voters(n.raftConfiguration())) > 1 {
+	if at := n.storage.JoinedAt; at <= 1 || n.raft.LastIndex() < at || !n.confs.PredecessorVotes() || len(raftconf.Voters(n.raftConfiguration())) > 1 {
 		return nil
 	}
 	return fmt.Errorf("%w: member %s elected itself under an earlier release, and has writes that the cluster lacks; %s",
-		errDataDirRejected, n.cfg.ID, replaceAdvice)
+		errDataDirRejected, n.cfg.ID, datadir.ReplaceAdvice)
 }
 
 // mayLead reports whether a caller could become leader and overwrite this member's history. Only then is a fork

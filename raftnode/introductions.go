@@ -48,16 +48,16 @@ func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
 // neither incarnations nor roles.
 func (n *Node) trustedConfigurations() raftconf.Known {
 	k, s := n.confs.Known(), n.storage
-	if k.NewestIndex > 0 || len(s.keys) == 0 {
+	if k.NewestIndex > 0 || len(s.Keys) == 0 {
 		return k
 	}
 	var conf raft.Configuration
-	for id, address := range s.peers {
-		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Nonvoter, Address: raftconf.ServerAddress(address, "unknown", s.keys[id])})
+	for id, address := range s.Peers {
+		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Nonvoter, Address: raftconf.ServerAddress(address, "unknown", s.Keys[id])})
 	}
 	// The index is one below the admission's, so that an unlisted caller needs an introduction even if it
 	// claims the admission's entry.
-	return raftconf.Known{Newest: conf, NewestIndex: s.joinedAt - 1, Certain: conf, Index: s.joinedAt - 1}
+	return raftconf.Known{Newest: conf, NewestIndex: s.JoinedAt - 1, Certain: conf, Index: s.JoinedAt - 1}
 }
 
 // checkIntroduction checks a caller that claims membership by a configuration unknown to this member. It

@@ -28,7 +28,7 @@ func TestSimLeaderReadsEachLargeEntryAboutOnceToCatchUpAFollower(t *testing.T) {
 	var reads atomic.Int64
 	var counted atomic.Value
 	configure := func(c *Config) {
-		c.storage.log = afterRead{c.storage.log, func(uint64) {
+		c.storage.Log = afterRead{c.storage.Log, func(uint64) {
 			if counted.Load() == c.ID {
 				reads.Add(1)
 			}
@@ -63,7 +63,7 @@ func TestSimAReplayReadsLargeEntriesAsItAppliesThem(t *testing.T) {
 		resume := sync.OnceFunc(func() { close(held) })
 		defer resume()
 		restarted.Store(new(func(c *Config) {
-			c.storage.log = afterRead{c.storage.log, func(index uint64) {
+			c.storage.Log = afterRead{c.storage.Log, func(index uint64) {
 				if index == (first+last)/2 {
 					reads.Add(1)
 				}

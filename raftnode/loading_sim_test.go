@@ -33,7 +33,7 @@ type loadFaults struct {
 func withLargeStates(c *Config, dropped func(*loadFaults)) {
 	f := new(loadFaults)
 	if c.storage != nil {
-		c.storage.snapshots = faultySnapshots{c.storage.snapshots, f}
+		c.storage.Snapshots = faultySnapshots{c.storage.Snapshots, f}
 	}
 	c.changeLoad = func(n *Node, o *store.LoadOptions) {
 		f.node = n

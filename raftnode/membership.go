@@ -384,7 +384,7 @@ func (n *Node) others() []string {
 		}
 	}
 	if len(ids) == 0 {
-		for id := range n.storage.peers {
+		for id := range n.storage.Peers {
 			if id != n.cfg.ID {
 				ids = append(ids, id)
 			}

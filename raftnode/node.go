@@ -13,6 +13,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/failover"
 	"trivet/raftnode/internal/groupcommit"
@@ -38,7 +39,7 @@ type Node struct {
 	// advertise is the peer address at which other members should reach this one.
 	advertise string
 
-	storage      *storage
+	storage      *datadir.Storage
 	logs         *raftstore.Log
 	stable       *raftstore.Stable
 	snaps        *snapshotdir.Store
@@ -109,7 +110,7 @@ func (n *Node) peerAddress(id string) (string, error) {
 	if s, ok := raftconf.ServerOf(conf, id); ok {
 		return raftconf.PeerOf(s), nil
 	}
-	if at := n.storage.peers[id]; at != "" && len(conf.Servers) == 0 {
+	if at := n.storage.Peers[id]; at != "" && len(conf.Servers) == 0 {
 		return at, nil // joining or bootstrapping
 	}
 	return "", fmt.Errorf("%q is not a member of the cluster", id)
@@ -254,7 +255,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.port.Close()
 		n.tasks.join()
 		n.logs.Close(errStopped) // makes later calls of ReadLog fail
-		n.storage.close()
+		n.storage.Close()
 		close(stopped)
 	}()
 	hung := time.NewTimer(n.cfg.DiskTimeout + n.cfg.Timing.RPC)

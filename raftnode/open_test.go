@@ -21,6 +21,7 @@ import (
 
 	"trivet/internal/testing/testports"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/raftlog"
 	"trivet/raftnode/internal/snapshotdir"
 )
@@ -271,13 +272,12 @@ func TestOpenFailsWithoutDeletingRaftDataInAPartlyInitializedDirectory(t *testin
 
 func TestOpenFailsWithoutDeletingUnknownFilesInAPartlyInitializedDirectory(t *testing.T) {
 	dir := unfinishedDir(t)
-	d := &dataDir{path: dir}
-	require.NoError(t, os.Mkdir(d.file("lost+found"), 0))
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0))
 	for _, name := range []string{"backup.snapshot", "raft/raft", "raft/stable.db.bak", "snapshots/monday"} {
-		require.NoError(t, os.WriteFile(d.file(name), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 		_, err := openAlone(t, dir, nil)
 		require.ErrorContains(t, err, "holds "+name)
-		require.NoError(t, os.Remove(d.file(name)))
+		require.NoError(t, os.Remove(filepath.Join(dir, name)))
 	}
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)
@@ -427,6 +427,17 @@ func TestOpenNamesACorruptFile(t *testing.T) {
 			require.Contains(t, err.Error(), dir)
 		})
 	}
+}
+
+// identityIn returns the member.json of a stopped member.
+func identityIn(t *testing.T, dir string) *datadir.Identity {
+	t.Helper()
+	d, err := datadir.Lock(dir)
+	require.NoError(t, err)
+	defer d.Close()
+	id, err := d.Identity()
+	require.NoError(t, err)
+	return id
 }
 
 // bothSnapshots returns a member's two snapshots, as raft's own store finds them.

@@ -30,14 +30,14 @@ func (n *Node) openParts() {
 	n.states = statecheck.New(n.ctx, statecheck.Config{ID: cfg.ID, Peers: n.peers, Log: n.log}, self)
 	n.disk = diskguard.New(n.ctx, diskguard.Config{
 		Managed: cfg.Sizing != nil, MemoryBytes: n.memoryLimit(), LogBytes: cfg.SnapshotBytes, Timeout: cfg.DiskTimeout,
-		Dir: cfg.DataDir, Space: cfg.space, WAL: n.storage.wal, SnapshotDir: n.storage.snapshotDir, Store: n.store, Log: n.log,
+		Dir: cfg.DataDir, Space: cfg.space, WAL: n.storage.WAL, SnapshotDir: n.storage.SnapshotDir, Store: n.store, Log: n.log,
 	}, self)
 
 	var policy *capacity.Policy
 	if s := cfg.Sizing; s != nil {
 		// A member has an origin only if it bootstrapped the cluster under a release with automatic quotas, so
 		// this excludes upgraded clusters.
-		automatic := s.Quota == QuotaAutomatic || s.Quota == QuotaDefault && n.storage.origin != ""
+		automatic := s.Quota == QuotaAutomatic || s.Quota == QuotaDefault && n.storage.Origin != ""
 		policy = &capacity.Policy{Automatic: automatic, Inherit: s.Quota == QuotaDefault, HistoryBytes: s.HistoryBytes}
 	}
 	n.capacity = capacity.New(n.ctx, capacity.Config{

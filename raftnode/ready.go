@@ -34,7 +34,7 @@ func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
 		return reasons, public
 	}
 	// These reasons are not part of the health report, because the member can serve, and its peers' waits depend on that report.
-	if n.storage.becomesVoter.Load() {
+	if n.storage.BecomesVoter.Load() {
 		const cause = "waiting to become a voter"
 		return []string{cause}, []string{cause}
 	}

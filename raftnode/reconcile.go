@@ -33,19 +33,19 @@ func (n *Node) reconcile() {
 		var req *trivetpb.MembershipRequest
 		switch {
 		case n.forming(): // there is no configuration yet
-		case listed && key != "" && raftconf.IncarnationOf(s) == n.storage.incarnation && raftconf.PinOf(s) != "" && raftconf.PinOf(s) != key:
+		case listed && key != "" && raftconf.IncarnationOf(s) == n.storage.Incarnation && raftconf.PinOf(s) != "" && raftconf.PinOf(s) != key:
 			n.fail(fmt.Errorf("member %s %w: %s", n.cfg.ID, errOtherKey, otherKeyHint(n.cfg.ID)))
 			return
 		case n.configuredAddress() != n.advertise,
 			// The member's configuration entry has no incarnation yet. Only a data directory that has applied
 			// its own admission may record its incarnation there.
-			listed && raftconf.IncarnationOf(s) == "" && !n.storage.awaitsConfiguration.Load(),
+			listed && raftconf.IncarnationOf(s) == "" && !n.storage.AwaitsConfiguration.Load(),
 			// The member has a certificate, but its key is not pinned yet.
-			listed && raftconf.PinOf(s) == "" && key != "" && !n.storage.awaitsConfiguration.Load():
+			listed && raftconf.PinOf(s) == "" && key != "" && !n.storage.AwaitsConfiguration.Load():
 			req = &trivetpb.MembershipRequest{
-				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.incarnation, Key: n.cfg.PeerTLS.keyBytes(),
+				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.Incarnation, Key: n.cfg.PeerTLS.keyBytes(),
 			}
-		case listed && s.Suffrage != raft.Voter && n.storage.becomesVoter.Load():
+		case listed && s.Suffrage != raft.Voter && n.storage.BecomesVoter.Load():
 			req = &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: n.cfg.ID}
 		}
 		if n.leaderID() == "" || !n.confs.Admitted() || (index > 0 && !listed) {
@@ -90,13 +90,13 @@ func (n *Node) reconcile() {
 // requests a second promotion only if a crash loses the response, and a snapshot skips both the promotion and a
 // demotion.
 func (n *Node) recordPromotion() {
-	if !n.storage.becomesVoter.Load() {
+	if !n.storage.BecomesVoter.Load() {
 		return
 	}
-	if err := n.storage.setPromoted(); err != nil {
+	if err := n.storage.SetPromoted(); err != nil {
 		n.log.Warn("cannot record the promotion to voter", "error", err)
 	}
-	n.storage.becomesVoter.Store(false)
+	n.storage.BecomesVoter.Store(false)
 }
 
 // configuredAddress returns the address at which peers call this member. It uses the latest configuration, even
@@ -106,7 +106,7 @@ func (n *Node) configuredAddress() string {
 	if s, listed := raftconf.ServerOf(conf, n.cfg.ID); listed {
 		return raftconf.PeerOf(s)
 	}
-	if at := n.storage.peers[n.cfg.ID]; at != "" && len(conf.Servers) == 0 {
+	if at := n.storage.Peers[n.cfg.ID]; at != "" && len(conf.Servers) == 0 {
 		return at // as of the bootstrap or join
 	}
 	return n.cfg.AdvertisePeer

@@ -18,13 +18,13 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 	}
 	conf, _, _ = n.confs.Now() // empty before this member's admission
 	self, listed := raftconf.ServerOf(conf, n.cfg.ID)
-	listed = listed && raftconf.MatchesIncarnation(self, n.storage.incarnation)
-	if n.storage.awaitsConfiguration.Load() && listed {
-		if err := n.storage.setReady(); err != nil {
+	listed = listed && raftconf.MatchesIncarnation(self, n.storage.Incarnation)
+	if n.storage.AwaitsConfiguration.Load() && listed {
+		if err := n.storage.SetReady(); err != nil {
 			n.fail(fmt.Errorf("marking the data directory as initialized: %w", err))
 			return
 		}
-		n.storage.awaitsConfiguration.Store(false)
+		n.storage.AwaitsConfiguration.Store(false)
 	}
 	if listed && self.Suffrage == raft.Voter {
 		n.recordPromotion()

@@ -8,14 +8,13 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/raftconf"
-	"trivet/raftnode/internal/raftlog"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/snapshotdir"
 	"trivet/raftnode/internal/wal"
@@ -81,12 +80,12 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 	if err := checkPeers(peers); err != nil {
 		return Recovery{}, err
 	}
-	d, err := openDataDir(dir)
+	d, err := datadir.Lock(dir)
 	if err != nil {
 		return Recovery{}, err
 	}
-	defer d.close()
-	id, err := survivorIdentity(d, stateReady, stateRecovering)
+	defer d.Close()
+	id, err := survivorIdentity(d, datadir.StateReady, datadir.StateRecovering)
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -95,7 +94,7 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 	}
 	// Two recoveries of the same copy must not yield the same cluster ID, so a sole survivor adds a random
 	// salt. Several survivors use none, because each must compute the same ID independently.
-	if id.RecoverySalt = cmp.Or(id.RecoverySalt, newIncarnation()); len(peers) > 1 {
+	if id.RecoverySalt = cmp.Or(id.RecoverySalt, datadir.NewIncarnation()); len(peers) > 1 {
 		id.RecoverySalt = ""
 	}
 	plan, err := recoverStores(d, o, id, peers, confirm)
@@ -110,12 +109,12 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 // ReadState returns the state that RecoverWith would keep, and describes it. The member must be stopped, and
 // stays in its cluster. The result has no NewCluster or After.
 func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
-	d, err := openDataDir(dir)
+	d, err := datadir.Lock(dir)
 	if err != nil {
 		return nil, Recovery{}, err
 	}
-	defer d.close()
-	id, err := survivorIdentity(d, stateReady, stateRecovering, stateJoined) // a member in stateJoined has data if it elected itself (fork.go)
+	defer d.Close()
+	id, err := survivorIdentity(d, datadir.StateReady, datadir.StateRecovering, datadir.StateJoined) // a member in datadir.StateJoined has data if it elected itself (fork.go)
 	if err != nil {
 		return nil, Recovery{}, err
 	}
@@ -123,49 +122,46 @@ func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
 	if err != nil {
 		return nil, found, err
 	}
-	defer r.storage.close()
+	defer r.storage.Close()
 	return r.store, found, nil
 }
 
 // survivorIdentity returns the identity of a data directory that is in one of the given states.
-func survivorIdentity(d *dataDir, states ...string) (*identity, error) {
-	id, err := d.identity()
+func survivorIdentity(d *datadir.Dir, states ...string) (*datadir.Identity, error) {
+	id, err := d.Identity()
 	switch {
 	case err != nil:
 		return nil, err
 	case id == nil:
-		if others, err := d.others(); err != nil {
+		if err := d.CheckEmpty(); err != nil {
 			return nil, err
-		} else if len(others) > 0 {
-			return nil, d.missingIdentity(others[0])
 		}
-		return nil, emptyDirError{fmt.Errorf("data directory %s is not initialized", d.path)}
+		return nil, emptyDirError{fmt.Errorf("data directory %s is not initialized", d.Path())}
 	case !slices.Contains(states, id.State):
-		return nil, emptyDirError{fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)}
+		return nil, emptyDirError{fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.Path(), id.ID, id.Cluster)}
 	}
 	return id, nil
 }
 
 // openRecovery opens the stores and replays them. Unless it fails, the caller must close the storage.
-func openRecovery(d *dataDir, o RecoverOptions, id *identity) (*recovery, Recovery, error) {
-	c := Config{ID: id.ID, DataDir: d.path, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), DiskTimeout: time.Minute}
-	s, err := openStores(d, &c, id, false, wal.OpenToRecover, raftlog.New(c.Logger, new(atomic.Bool)))
+func openRecovery(d *datadir.Dir, o RecoverOptions, id *datadir.Identity) (*recovery, Recovery, error) {
+	s, err := d.OpenToRecover(id, cmp.Or(o.Logger, slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, Recovery{}, err
 	}
-	r := &recovery{options: o, store: newOfflineStore(d.path, o.MemoryBytes), storage: s}
+	r := &recovery{options: o, store: newOfflineStore(d.Path(), o.MemoryBytes), storage: s}
 	var found Recovery
-	if err = r.open(&c); err == nil {
+	if err = r.open(id.ID); err == nil {
 		found, err = r.plan(id)
 	}
-	if segments, ok := s.log.(*wal.Log); ok && segments.Lost() != nil {
+	if segments, ok := s.Log.(*wal.Log); ok && segments.Lost() != nil {
 		found.Lost = segments.Lost().Error()
 		if err != nil {
 			err = fmt.Errorf("%s: put the file back, or restore a backup; without it: %w", found.Lost, err)
 		}
 	}
 	if err != nil {
-		s.close()
+		s.Close()
 		return nil, found, err
 	}
 	return r, found, nil
@@ -173,12 +169,12 @@ func openRecovery(d *dataDir, o RecoverOptions, id *identity) (*recovery, Recove
 
 // recoverStores recovers a directory whose identity has been checked. If a log file is lost, it only confirms
 // and accepts that loss, and must be called again.
-func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
+func recoverStores(d *datadir.Dir, o RecoverOptions, id *datadir.Identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
 	r, plan, err := openRecovery(d, o, id)
 	if err != nil {
 		return plan, err
 	}
-	defer r.storage.close()
+	defer r.storage.Close()
 	r.store.Detach(store.Lineage{Cluster: id.Cluster, Ancestors: id.RecoveredFrom})
 	salt := fmt.Sprintf("trivet recovered cluster 2\n%d %d %x %s\n", r.term, r.last, r.store.Stats().Hash, id.RecoverySalt)
 	plan.NewCluster, plan.After = deriveID(id.Cluster, salt, addresses(peers)), peers
@@ -191,27 +187,30 @@ func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, con
 		return plan, err
 	}
 	// From here on, the directory has left the old cluster, and is not yet part of the new one.
-	id.State = stateRecovering
-	if err := d.setIdentity(id); err != nil {
+	id.State = datadir.StateRecovering
+	if err := d.SetIdentity(id); err != nil {
 		return plan, err
 	}
 	if plan.Lost != "" {
-		return plan, r.storage.log.(*wal.Log).AcceptLoss()
+		return plan, r.storage.Log.(*wal.Log).AcceptLoss()
 	}
 	if err := r.recover(id, peers); err != nil {
 		return plan, err
 	}
 	// RecoveredFrom tells clients of the old cluster to continue with the new one.
 	id.RecoveredFrom = append(id.RecoveredFrom, id.Cluster)
-	id.State, id.Cluster, id.JoinedAt = stateReady, plan.NewCluster, 1
+	id.State, id.Cluster, id.JoinedAt = datadir.StateReady, plan.NewCluster, 1
 	id.Peers, id.BecomesVoter, id.RecoverySalt = addresses(peers), false, ""
-	return plan, d.setIdentity(id)
+	return plan, d.SetIdentity(id)
 }
+
+// diskTimeout is the maximum duration of a write to the log.
+const diskTimeout = time.Minute
 
 // recovery holds the state of one data directory's recovery.
 type recovery struct {
 	options RecoverOptions
-	storage *storage
+	storage *datadir.Storage
 	store   *store.Store
 	logs    *raftstore.Log
 	stable  *raftstore.Stable
@@ -225,10 +224,10 @@ type recovery struct {
 }
 
 // open wraps the stores, and verifies them as a normal start would.
-func (r *recovery) open(c *Config) error {
+func (r *recovery) open(id string) error {
 	s := r.storage
 	fail := func(err error) { r.failed = cmp.Or(r.failed, err) }
-	r.logs = raftstore.NewLog(s.log, s.logWhere, c.DiskTimeout, fail, nil)
+	r.logs = raftstore.NewLog(s.Log, s.LogWhere, diskTimeout, fail, nil)
 	r.logs.Configured = func(l *raft.Log) {
 		// Skip configurations that the snapshot covers: a crash may have left the entries that it replaces in
 		// the log.
@@ -237,13 +236,13 @@ func (r *recovery) open(c *Config) error {
 		}
 	}
 	var err error
-	if r.stable, err = raftstore.NewStable(s.stable, s.where, fail); err != nil {
+	if r.stable, err = raftstore.NewStable(s.Stable, s.StableWhere, fail); err != nil {
 		return err
 	}
-	if err := r.stable.Claim(c.ID, false); err != nil {
+	if err := r.stable.Claim(id, false); err != nil {
 		return err
 	}
-	r.snaps = &snapshotdir.Store{SnapshotStore: s.snapshots, Where: s.snapWhere, Context: context.Background(), Taken: r.logs.Snapshot}
+	r.snaps = &snapshotdir.Store{SnapshotStore: s.Snapshots, Where: s.SnapWhere, Context: context.Background(), Taken: r.logs.Snapshot}
 	metas, err := r.snaps.List()
 	if err != nil {
 		return err
@@ -254,7 +253,7 @@ func (r *recovery) open(c *Config) error {
 	if err := r.snaps.AdoptNewest(r.stable); err != nil {
 		return err
 	}
-	if _, err := checkLog(s, r.logs, r.snaps); err != nil || len(metas) == 0 {
+	if _, err := s.CheckLog(r.logs, r.snaps); err != nil || len(metas) == 0 {
 		return err
 	}
 	return r.detectStaleLog(metas[0])
@@ -276,7 +275,7 @@ func (r *recovery) detectStaleLog(snapshot *raft.SnapshotMeta) error {
 }
 
 // plan replays the snapshot and the log, and describes the resulting state.
-func (r *recovery) plan(id *identity) (Recovery, error) {
+func (r *recovery) plan(id *datadir.Identity) (Recovery, error) {
 	if err := r.replay(); err != nil {
 		return Recovery{}, err
 	}
@@ -306,7 +305,7 @@ func (r *recovery) writeState(w io.Writer) error {
 
 // recover replaces the log by a snapshot with the new configuration. It writes what raft.RecoverCluster would,
 // which is not used because it builds the state again, from the whole log.
-func (r *recovery) recover(id *identity, peers []Peer) error {
+func (r *recovery) recover(id *datadir.Identity, peers []Peer) error {
 	if err := r.deleteLogFrom(r.last + 1); err != nil {
 		return err
 	}
@@ -353,7 +352,7 @@ func (r *recovery) deleteLogFrom(index uint64) error {
 //
 // Public keys are dropped, and each member pins its own again. A cluster that has lost its certificates can
 // thus be recovered with new ones.
-func recoveredConfiguration(before raft.Configuration, id *identity, peers []Peer) raft.Configuration {
+func recoveredConfiguration(before raft.Configuration, id *datadir.Identity, peers []Peer) raft.Configuration {
 	var conf raft.Configuration
 	incarnations := raftconf.IncarnationsOf(before)
 	for _, p := range peers {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/snapshotdir"
 
@@ -52,7 +53,7 @@ func TestRecoverKeepsTheData(t *testing.T) {
 				require.Equal(t, r.NewCluster, n.ClusterID())
 				awaitApplied(t, n)
 				require.Greater(t, n.store.Stats().CompactRevision, max(before.Revision, 1<<48))
-				require.Equal(t, map[string]string{"n1": n.storage.incarnation}, raftconf.IncarnationsOf(n.configuration()))
+				require.Equal(t, map[string]string{"n1": n.storage.Incarnation}, raftconf.IncarnationsOf(n.configuration()))
 				write(t, n, 1)
 				before = n.store.Stats()
 				cluster = n.ClusterID()
@@ -116,7 +117,7 @@ func TestAllSurvivorsComputeTheSameRecoveredConfiguration(t *testing.T) {
 		{before("", "", ""), nil},
 		{before("f1"), map[string]string{"n1": "f1"}},
 	} {
-		for _, id := range []*identity{{ID: "n1", Incarnation: "f1"}, {ID: "n2", Incarnation: "f2"}} {
+		for _, id := range []*datadir.Identity{{ID: "n1", Incarnation: "f1"}, {ID: "n2", Incarnation: "f2"}} {
 			conf := recoveredConfiguration(c.before, id, peers)
 			require.Equal(t, c.want, raftconf.IncarnationsOf(conf), "%v by %s", c.before, id.ID)
 			for i, s := range conf.Servers {
@@ -144,20 +145,20 @@ func TestRecoverCanBeDeclinedOrResumed(t *testing.T) {
 	require.ErrorContains(t, err, "is not initialized")
 
 	// Simulate a crash before the last step.
-	d, err := openDataDir(dir)
+	d, err := datadir.Lock(dir)
 	require.NoError(t, err)
-	first, err := d.identity()
+	first, err := d.Identity()
 	require.NoError(t, err)
 	first.RecoverySalt = "drawn by the first attempt"
-	require.NoError(t, d.setIdentity(first))
-	d.close()
+	require.NoError(t, d.SetIdentity(first))
+	d.Close()
 	r, err := recoverAlone(t, dir)
 	require.NoError(t, err)
-	d, err = openDataDir(dir)
+	d, err = datadir.Lock(dir)
 	require.NoError(t, err)
-	first.State = stateRecovering
-	require.NoError(t, d.setIdentity(first))
-	d.close()
+	first.State = datadir.StateRecovering
+	require.NoError(t, d.SetIdentity(first))
+	d.Close()
 	_, err = openAlone(t, dir, nil)
 	require.ErrorContains(t, err, "was being recovered: run the recovery again")
 	again, err := recoverAlone(t, dir)
@@ -263,12 +264,7 @@ func TestRecoverRefusesCorruptFiles(t *testing.T) {
 	}
 	_, err = recoverAlone(t, dir)
 	require.ErrorContains(t, err, "snapshot")
-	d, err := openDataDir(dir)
-	require.NoError(t, err)
-	id, err := d.identity()
-	require.NoError(t, err)
-	require.Equal(t, stateReady, id.State)
-	d.close()
+	require.Equal(t, datadir.StateReady, identityIn(t, dir).State)
 }
 
 // Neither a copy of the newest snapshot nor a corrupt name in an older one prevents a recovery.

@@ -37,7 +37,7 @@ const (
 )
 
 // Upgraded reports whether the data directory was created by a release with fixed limits.
-func (n *Node) Upgraded() bool { return !n.storage.sized }
+func (n *Node) Upgraded() bool { return !n.storage.Sized }
 
 // Resources describes a member's memory and disk. 0 means unknown.
 type Resources struct {

@@ -31,7 +31,7 @@ func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader
 	known := n.store.KnownLevel()
 	// A member that joined does not know which release bootstrapped the cluster. It treats the cluster as new
 	// only if the store is empty, because then there is nothing to roll back.
-	isNew := n.storage.firstLevel == known && (n.storage.joinedAt == 1 || n.store.Revision() == 1)
+	isNew := n.storage.FirstLevel == known && (n.storage.JoinedAt == 1 || n.store.Revision() == 1)
 	if n.store.Level() < known && isNew && !n.store.IsOwnPast(file) && n.checkUpgraded(ctx) == nil {
 		if err := n.FinalizeUpgrade(ctx); err != nil {
 			return RestoreRoom{}, err

@@ -34,18 +34,19 @@ func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testi
 		foreign := &trivetpb.SnapshotHeader{Seed: own.Seed + 1}
 
 		require.EqualValues(s.t, held, levelAfter(own))
-		n.storage.firstLevel--
+		n.storage.FirstLevel--
 		require.EqualValues(s.t, held, levelAfter(foreign), "an upgrade can still be rolled back")
-		n.storage.firstLevel++
+		n.storage.FirstLevel++
 		require.EqualValues(s.t, store.Level, levelAfter(foreign))
 	})
 }
 
 func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *testing.T) {
 	const held = store.MinLevel
-	dir := &dataDir{path: t.TempDir()}
-	joiner, _, err := dir.claim(&Config{ID: "n2", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }})
-	require.NoError(t, err)
+	cfg := Config{ID: "n2", DataDir: t.TempDir(), AdvertisePeer: "n2:1", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }}
+	_, err := cfg.openStorage(nil, nil)
+	require.ErrorContains(t, err, "the join response")
+	joiner := identityIn(t, cfg.DataDir)
 	for writes, want := range []uint64{store.Level, held} {
 		runSim(t, 1, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }, func(s *sim) {
 			n := s.leader()
@@ -54,7 +55,7 @@ func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *test
 				require.Nil(s.t, simPut(n, "k", "v", time.Second))
 			}
 			synctest.Wait()
-			n.storage.firstLevel, n.storage.joinedAt = joiner.FirstLevel, 2
+			n.storage.FirstLevel, n.storage.JoinedAt = joiner.FirstLevel, 2
 			ctx, cancel := within(10 * time.Second)
 			defer cancel()
 			_, err := n.PrepareRestore(ctx, &trivetpb.SnapshotHeader{Seed: 1})

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/raftconf"
 )
 
@@ -110,12 +111,8 @@ func (w *witness) observe(id string, p *trivetpb.Progress) {
 	}
 }
 
-// replaceAdvice is appended to the errors of a member that cannot use its data directory.
-const replaceAdvice = "if trivet status shows a healthy quorum of other members, replace this member; " +
-	"otherwise keep its data directory, which trivet recover may need"
-
 func rolledBack(evidence string) error {
-	return fmt.Errorf("%w: %s; if this machine is a clone, destroy it and leave its original alone; otherwise, %s", errRolledBack, evidence, replaceAdvice)
+	return fmt.Errorf("%w: %s; if this machine is a clone, destroy it and leave its original alone; otherwise, %s", errRolledBack, evidence, datadir.ReplaceAdvice)
 }
 
 // openProgress loads the record, checks the log against it, and records this start.
@@ -126,7 +123,7 @@ func (n *Node) openProgress(logEnd uint64) error {
 		return err
 	}
 	if err := r.UnmarshalVT(b); err != nil {
-		return fmt.Errorf("%s: decoding %s: %w", n.storage.where, keyProgress, err)
+		return fmt.Errorf("%s: decoding %s: %w", n.storage.StableWhere, keyProgress, err)
 	}
 	if r.Cluster != "" && r.Cluster != n.ClusterID() { // the record predates a recovery, which changed the cluster ID
 		r.Reset()
@@ -177,7 +174,7 @@ func (n *Node) progress() *trivetpb.Progress {
 	}
 	starts := n.witness.record.Starts // needs no lock: constant after Open
 	return &trivetpb.Progress{
-		Incarnation: n.storage.incarnation, Start: starts[len(starts)-1], Term: n.raft.CurrentTerm(), Index: n.logs.DurablyCommitted(),
+		Incarnation: n.storage.Incarnation, Start: starts[len(starts)-1], Term: n.raft.CurrentTerm(), Index: n.logs.DurablyCommitted(),
 	}
 }
 
@@ -224,7 +221,7 @@ func (n *Node) isCopy(id, incarnation string, starts []*trivetpb.Progress) bool 
 // missingProgress describes the progress that a peer has seen of this member, but that this data directory
 // lacks. It returns "" if nothing is missing.
 func (n *Node) missingProgress(seen *trivetpb.Progress) string {
-	if seen.GetIncarnation() != n.storage.incarnation {
+	if seen.GetIncarnation() != n.storage.Incarnation {
 		return ""
 	}
 	starts := n.witness.record.Starts

@@ -10,6 +10,7 @@ import (
 
 	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/memnet"
 )
 
@@ -289,7 +290,7 @@ func TestSimRevertedFounderSaysThatItsPauseWillNotEnd(t *testing.T) {
 			time.Sleep(5 * time.Second) // virtual
 			requirePaused(s.t, founder)
 			require.Contains(s.t, fmt.Sprint(founder.Ready(0)), "will not resume by itself")
-			require.Contains(s.t, simPut(founder, "k", "v", time.Second).GetDetail(), replaceAdvice)
+			require.Contains(s.t, simPut(founder, "k", "v", time.Second).GetDetail(), datadir.ReplaceAdvice)
 			require.Nil(s.t, simPut(s.node("n2"), "k", "v", time.Second))
 		}
 	})

@@ -188,7 +188,7 @@ func (r *search) depose(id string) {
 // campaign makes a voter wrongly conclude that the leader is dead.
 func (r *search) campaign(id string) {
 	r.attempt(id, func(_ context.Context, n *Node) {
-		if n.leads() == 0 && n.store.Index() >= n.storage.joinedAt && raftconf.IsVoter(n.configuration(), id) {
+		if n.leads() == 0 && n.store.Index() >= n.storage.JoinedAt && raftconf.IsVoter(n.configuration(), id) {
 			n.failover.CampaignNow(n.leaderID())
 		}
 	})

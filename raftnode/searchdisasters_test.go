@@ -175,7 +175,7 @@ func (r *search) startOutdated(id string) (n *Node, stop func()) {
 	c := r.config(id)
 	c.onApplied, c.onResults, c.onLeading = nil, nil, nil
 	if s, disk := c.storage, r.members[id].disk; s != nil {
-		s.log, s.stable = disk, disk
+		s.Log, s.Stable = disk, disk
 	}
 	n, err := Open(c)
 	require.NoError(r.t, err)

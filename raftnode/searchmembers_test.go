@@ -113,7 +113,7 @@ func (r *search) disturbCatchUp(id string) {
 func (r *search) admitVoter(id string) {
 	r.admit(id, false)
 	r.disturbCatchUp(id)
-	r.eventually(id+" votes", func() bool { return !r.node(id).storage.becomesVoter.Load() })
+	r.eventually(id+" votes", func() bool { return !r.node(id).storage.BecomesVoter.Load() })
 }
 
 // assignRoles gives the cluster the plan's numbers of voters and replicas.
@@ -138,7 +138,7 @@ func (r *search) resize(voters, replicas int) {
 		r.eventually(id+" becomes a "+role, func() bool {
 			ctx, cancel := within(r.scaled(5 * time.Second))
 			defer cancel()
-			asks := r.node(id).storage.becomesVoter.Load() // it would undo a demotion
+			asks := r.node(id).storage.BecomesVoter.Load() // it would undo a demotion
 			_, err := change(r.leader(), ctx, id)
 			return err == nil && !asks
 		})

@@ -75,12 +75,12 @@ func (r *search) instrument(c *Config) {
 		}
 	}
 	if s := c.storage; s != nil {
-		disk := s.log.(*simDisk)
+		disk := s.Log.(*simDisk)
 		ledger.setDisk(id, disk)
-		s.log = observedLog{disk, ledger}
-		s.stable = observedVotes{s.stable, func(term uint64, candidate string) {
+		s.Log = observedLog{disk, ledger}
+		s.Stable = observedVotes{s.Stable, func(term uint64, candidate string) {
 			if !p.dead.Load() { // otherwise the write is lost
-				r.checkVote(ballot{id, s.incarnation, term}, candidate)
+				r.checkVote(ballot{id, s.Incarnation, term}, candidate)
 				r.signal(event{voted, id})
 			}
 		}}

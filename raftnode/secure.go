@@ -24,7 +24,7 @@ import (
 //
 // Without TLS, peers are not authenticated. So that a running cluster can be secured one member at a time, a
 // member with a certificate still talks to unpinned members without TLS, unless its data directory forbids it
-// (storage.tlsOnly). That is the case if the directory was created with a certificate, or once a committed
+// (storage.TLSOnly). That is the case if the directory was created with a certificate, or once a committed
 // configuration has pinned all members.
 //
 // Keys are checked against the same configurations as incarnations (admission.go): a caller against the latest
@@ -121,7 +121,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 // credentialRejection checks a connection against a pin, or against the CA if pin is empty.
 func (n peerAdmission) credentialRejection(c peer.Conn, pin string) string {
 	switch {
-	case c.Key == "" && n.storage.tlsOnly.Load():
+	case c.Key == "" && n.storage.TLSOnly.Load():
 		return fmt.Sprintf("member %s requires TLS, and member %s does not use it: start %s with --certs", n.cfg.ID, c.ID, c.ID)
 	case c.Key == "" && pin != "":
 		return fmt.Sprintf("member %s has a pinned key but does not use TLS: start it with --certs, as before", c.ID)
@@ -182,12 +182,12 @@ func (n *Node) awaitPins(ctx context.Context) {
 
 // requireTLSOncePinned makes TLS permanently mandatory once a committed configuration pins all members.
 func (n *Node) requireTLSOncePinned(conf raft.Configuration) {
-	if n.cfg.PeerTLS == nil || n.storage.tlsOnly.Load() || !raftconf.AllPinned(conf) {
+	if n.cfg.PeerTLS == nil || n.storage.TLSOnly.Load() || !raftconf.AllPinned(conf) {
 		return
 	}
-	if err := n.storage.setTLSOnly(); err != nil {
+	if err := n.storage.SetTLSOnly(); err != nil {
 		n.log.Warn("cannot record that all members use TLS; will retry at the next start", "error", err)
 	}
-	n.storage.tlsOnly.Store(true)
+	n.storage.TLSOnly.Store(true)
 	n.log.Info("all members use TLS: connections without it are refused from now on")
 }

@@ -103,12 +103,12 @@ func skipUnderTLS(t *testing.T) {
 }
 
 // secureConfig gives a member a certificate, or none if with is nil. A new directory then requires TLS, as with
-// dataDir.claim.
+// datadir.Open.
 func secureConfig(t testing.TB, c *Config, with *PeerTLS) {
 	c.PeerTLS = with
-	if c.storage.fresh && with != nil {
-		require.NoError(t, c.storage.setTLSOnly())
-		c.storage.tlsOnly.Store(true)
+	if c.storage.Fresh && with != nil {
+		require.NoError(t, c.storage.SetTLSOnly())
+		c.storage.TLSOnly.Store(true)
 	}
 }
 
@@ -522,11 +522,11 @@ func TestSimRestartedOrJoiningMemberRefusesConnectionsFromARemovedMember(t *test
 		joining := s.join("n5", s.leader(), true)
 
 		for _, to := range []string{"n1", "n5"} {
-			for _, claim := range []uint64{lastClaim, joining.storage.joinedAt, late} {
+			for _, claim := range []uint64{lastClaim, joining.storage.JoinedAt, late} {
 				require.Error(s.t, s.call(to, "n4", s.certs.of("n4"), liar{incarnation, claim}), "%s, claim %d", to, claim)
 				require.Error(s.t, s.call(to, "n2", s.certs.another("n2"), liar{incarnation, claim}), "a predecessor of n2 at %s, claim %d", to, claim)
 			}
-			require.NoError(s.t, s.call(to, "n2", s.certs.of("n2"), liar{s.members["n2"].disk.incarnation, joining.storage.joinedAt}), to)
+			require.NoError(s.t, s.call(to, "n2", s.certs.of("n2"), liar{s.members["n2"].disk.incarnation, joining.storage.JoinedAt}), to)
 		}
 		s.heal()
 		time.Sleep(3 * time.Second) // virtual

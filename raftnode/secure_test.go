@@ -21,9 +21,7 @@ func TestOpenRefusesASecuredMembersDataDirectoryWithoutPeerTLS(t *testing.T) {
 	n, err := Open(cfg)
 	require.NoError(t, err)
 	require.NoError(t, n.Close(t.Context()))
-	id, err := (&dataDir{path: cfg.DataDir}).identity()
-	require.NoError(t, err)
-	require.True(t, id.TLSOnly)
+	require.True(t, identityIn(t, cfg.DataDir).TLSOnly)
 	without := cfg
 	without.PeerTLS = nil
 	_, err = Open(without)

@@ -134,7 +134,7 @@ func (s *sim) start(id string) *Node {
 	n, err := Open(c)
 	require.NoError(s.t, err)
 	if c.DataDir != "" { // onFiles
-		s.onDisk(id, func(d *simDisk) { d.incarnation = n.storage.incarnation })
+		s.onDisk(id, func(d *simDisk) { d.incarnation = n.storage.Incarnation })
 	}
 	s.mu.Lock()
 	s.members[id].node = n

@@ -1,6 +1,9 @@
 package raftnode
 
-import "trivet/raftnode/internal/memdisk"
+import (
+	"trivet/raftnode/internal/datadir"
+	"trivet/raftnode/internal/memdisk"
+)
 
 // simDisk is a member's in-memory data directory, which survives its crashes.
 type simDisk struct {
@@ -17,7 +20,9 @@ type simDisk struct {
 	incarnations map[string]string
 }
 
-func newSimDisk() *simDisk { return &simDisk{Disk: memdisk.New(), incarnation: newIncarnation()} }
+func newSimDisk() *simDisk {
+	return &simDisk{Disk: memdisk.New(), incarnation: datadir.NewIncarnation()}
+}
 
 // clone returns a copy of what is synced.
 func (d *simDisk) clone() *simDisk {
@@ -29,7 +34,7 @@ func (d *simDisk) clone() *simDisk {
 }
 
 // storage returns the disk as a member's storage.
-func (d *simDisk) storage(cluster string, peers []Peer) *storage {
+func (d *simDisk) storage(cluster string, peers []Peer) *datadir.Storage {
 	d.Mu.Lock()
 	defer d.Mu.Unlock()
 	locked := func(f func()) error {
@@ -38,36 +43,36 @@ func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 		f()
 		return nil
 	}
-	s := &storage{
-		cluster: cluster, log: d, logWhere: "simulated log", stable: d, where: "simulated stable store",
-		snapshots: memdisk.Snapshots{Disk: d.Disk}, fresh: !d.boot,
-		close:       func() {},
-		incarnation: d.incarnation, joinedAt: 1,
-		joins:        d.joined != nil,
-		joined:       func() error { return nil },
-		formed:       d.formed,
-		incarnations: d.incarnations,
-		setFormed: func(id string, f map[string]string) error {
+	s := &datadir.Storage{
+		Cluster: cluster, Log: d, LogWhere: "simulated log", Stable: d, StableWhere: "simulated stable store",
+		Snapshots: memdisk.Snapshots{Disk: d.Disk}, Fresh: !d.boot,
+		Close:       func() {},
+		Incarnation: d.incarnation, JoinedAt: 1,
+		Joins:        d.joined != nil,
+		SetJoined:    func() error { return nil },
+		Formed:       d.formed,
+		Incarnations: d.incarnations,
+		SetFormed: func(id string, f map[string]string) error {
 			return locked(func() { d.formed, d.cluster, d.incarnations = true, id, f })
 		},
-		setJoinedCluster: func(id string) error {
+		SetJoinedCluster: func(id string) error {
 			return locked(func() { d.joined = &Joined{Cluster: id, Index: 1, Members: peers} })
 		},
-		setReady:    func() error { return locked(func() { d.setReady = true }) },
-		setPromoted: func() error { return locked(func() { d.becomesVoter = false }) },
-		setTLSOnly:  func() error { return locked(func() { d.tlsOnly = true }) },
+		SetReady:    func() error { return locked(func() { d.setReady = true }) },
+		SetPromoted: func() error { return locked(func() { d.becomesVoter = false }) },
+		SetTLSOnly:  func() error { return locked(func() { d.tlsOnly = true }) },
 	}
-	s.awaitsConfiguration.Store(!d.setReady)
-	s.tlsOnly.Store(d.tlsOnly)
+	s.AwaitsConfiguration.Store(!d.setReady)
+	s.TLSOnly.Store(d.tlsOnly)
 	d.boot = true
-	s.peers = addresses(peers)
-	s.becomesVoter.Store(d.becomesVoter)
+	s.Peers = addresses(peers)
+	s.BecomesVoter.Store(d.becomesVoter)
 	if d.cluster != "" {
-		s.cluster = d.cluster
+		s.Cluster = d.cluster
 	}
 	if d.joined != nil {
-		s.cluster, s.joinedAt, s.peers = d.joined.Cluster, d.joined.Index, addresses(d.joined.Members)
-		s.keys = d.joined.Keys
+		s.Cluster, s.JoinedAt, s.Peers = d.joined.Cluster, d.joined.Index, addresses(d.joined.Members)
+		s.Keys = d.joined.Keys
 	}
 	return s
 }

@@ -107,7 +107,7 @@ func TestSimSnapshotRepairsBackOffOnABadDisk(t *testing.T) {
 	var bad atomic.Bool
 	var reads atomic.Int64
 	configure := func(c *Config) {
-		c.storage.snapshots = unopenable{c.storage.snapshots, func() bool { reads.Add(1); return bad.Load() }}
+		c.storage.Snapshots = unopenable{c.storage.Snapshots, func() bool { reads.Add(1); return bad.Load() }}
 	}
 	runSim(t, 3, configure, func(s *sim) {
 		leader, behind, _ := s.leaveBehind()

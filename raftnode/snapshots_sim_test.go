@@ -311,7 +311,7 @@ func TestSimFollowerCatchesUpDespiteAConcurrentCompaction(t *testing.T) {
 	var hook atomic.Pointer[func(id string, index uint64)]
 	hook.Store(new(func(string, uint64) {}))
 	configure := func(c *Config) {
-		c.storage.log = afterRead{c.storage.log, func(index uint64) { (*hook.Load())(c.ID, index) }}
+		c.storage.Log = afterRead{c.storage.Log, func(index uint64) { (*hook.Load())(c.ID, index) }}
 	}
 	runSim(t, 3, configure, func(s *sim) {
 		s.slow(time.Millisecond, time.Millisecond)
@@ -362,7 +362,7 @@ func (s slowSink) Close() error {
 // slowNextSnapshot makes the next snapshot that any member begins take the time that is stored in next.
 func slowNextSnapshot(next *atomic.Int64) func(*Config) {
 	return func(c *Config) {
-		c.storage.snapshots = slowSnapshots{c.storage.snapshots, func() time.Duration { return time.Duration(next.Swap(0)) }}
+		c.storage.Snapshots = slowSnapshots{c.storage.Snapshots, func() time.Duration { return time.Duration(next.Swap(0)) }}
 	}
 }
 

@@ -73,14 +73,14 @@ func (t *duplicateClusters) recent() map[string]string {
 func (n *Node) sameCluster(h *trivetpb.Hello) bool {
 	own := n.ClusterID()
 	if own == "" {
-		return SameOrigin(h.ClusterId, n.storage.cluster)
+		return SameOrigin(h.ClusterId, n.storage.Cluster)
 	}
 	return h.ClusterId == own || h.Forming && SameOrigin(h.ClusterId, own)
 }
 
 // observeCluster records a contact with a member of the given cluster, if that is a duplicate.
 func (n *Node) observeCluster(cluster, member, address string) {
-	if !SameOrigin(cluster, n.storage.cluster) || !n.isDuplicate(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
+	if !SameOrigin(cluster, n.storage.Cluster) || !n.isDuplicate(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
 		return
 	}
 	if n.duplicates.add(cluster, fmt.Sprintf("member %s at %.260q", member, address)) && !n.forming() {

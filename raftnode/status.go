@@ -112,7 +112,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 	}
 	servers := n.configuration().Servers
 	if len(servers) == 0 {
-		for id, at := range n.storage.peers { // as of the bootstrap or join
+		for id, at := range n.storage.Peers { // as of the bootstrap or join
 			servers = append(servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(at)})
 		}
 	}

@@ -39,8 +39,8 @@ func (n *Node) snapshot() error {
 	trailing := n.logs.Trailing(int64(sizing.Least(uint64(n.cfg.SnapshotBytes), budget.LogBytes) / 4))
 	switch {
 	case budget.State < diskguard.Low:
-	case n.storage.wal != nil:
-		trailing = min(trailing, n.storage.wal.ActiveEntries())
+	case n.storage.WAL != nil:
+		trailing = min(trailing, n.storage.WAL.ActiveEntries())
 	default:
 		trailing = 0
 	}
@@ -102,12 +102,12 @@ func (n *Node) snapshotBeforeStop(ctx context.Context) {
 
 // reuseLogFiles enables the recycling of log files, unless it is enabled already.
 func (n *Node) reuseLogFiles() {
-	if n.storage.reuseLogFiles == nil {
+	if n.storage.ReuseLogFiles == nil {
 		return
 	}
-	if err := n.storage.reuseLogFiles(); err != nil {
+	if err := n.storage.ReuseLogFiles(); err != nil {
 		n.log.Warn("cannot enable reuse of log files; will retry at the next snapshot", "error", err)
 		return
 	}
-	n.storage.reuseLogFiles = nil
+	n.storage.ReuseLogFiles = nil
 }

@@ -50,7 +50,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 // within Config.DiskTimeout.
 func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
 	w, own := n.witness, chain[len(chain)-1]
-	if own.Incarnation != n.storage.incarnation {
+	if own.Incarnation != n.storage.Incarnation {
 		return false
 	}
 	w.mu.Lock()

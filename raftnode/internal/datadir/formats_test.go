@@ -1,4 +1,4 @@
-package raftnode
+package datadir
 
 import (
 	"os"
@@ -31,7 +31,7 @@ const goldenMember = `{
 `
 
 func TestMemberJSONMatchesTheGoldenFormatAndRejectsNewerFormats(t *testing.T) {
-	d := &dataDir{path: t.TempDir()}
+	d := &Dir{path: t.TempDir()}
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(d.path, name))
 		require.NoError(t, err)
@@ -40,23 +40,23 @@ func TestMemberJSONMatchesTheGoldenFormatAndRejectsNewerFormats(t *testing.T) {
 	write := func(name, text string) {
 		require.NoError(t, os.WriteFile(filepath.Join(d.path, name), []byte(text), 0o600))
 	}
-	id := &identity{
-		Format: 1, Cluster: "5e1f", ID: "n1", State: stateJoined, LogStore: LogStoreWAL, Incarnation: "0a1b", JoinedAt: 7,
+	id := &Identity{
+		Format: 1, Cluster: "5e1f", ID: "n1", State: StateJoined, LogStore: LogStoreWAL, Incarnation: "0a1b", JoinedAt: 7,
 		Peers: map[string]string{"n1": "127.0.0.1:7171", "n2": "127.0.0.1:7172"}, BecomesVoter: true,
 		Incarnations: map[string]string{"n1": "0a1b", "n2": "0c1d"},
 	}
-	require.NoError(t, d.setIdentity(id))
+	require.NoError(t, d.SetIdentity(id))
 	require.Equal(t, goldenMember, read("member.json"))
-	got, err := d.identity()
+	got, err := d.Identity()
 	require.NoError(t, err)
 	require.Equal(t, id, got)
 
 	// From a later version, an unknown format is refused, and unknown fields are ignored.
 	write("member.json", `{"format": 3, "id": "n1"}`)
-	_, err = d.identity()
+	_, err = d.Identity()
 	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data directory has format 3; this version supports up to 2")
 	write("member.json", `{"format": 1, "later": [1], `+goldenMember[len("{\n  \"format\": 1,\n"):])
-	got, err = d.identity()
+	got, err = d.Identity()
 	require.NoError(t, err)
 	require.Equal(t, id, got)
 }

@@ -1,4 +1,4 @@
-package raftnode
+package datadir
 
 import (
 	"cmp"
@@ -15,52 +15,17 @@ import (
 	"trivet/internal/memberfiles"
 	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/raftstore"
-	"trivet/store"
 )
 
-// A member's data directory holds:
-//
-//	LOCK          locked by the process that uses the directory
-//	member.json   the member's identity and cluster
-//	raft/         term and vote (stable.db), and the log (wal/ or log.db)
-//	snapshots/    see package snapshotdir
-//
-// An initial member creates it in these steps, and may crash after any of them:
-//
-//   1. Write member.json with the state "new" and the incarnation. A start that finds this state recreates the
-//      member's other files, which is safe because it has not voted or acknowledged anything. A foreign file
-//      fails the start.
-//   2. Create empty stores.
-//   3. Once all initial members agree (bootstrap.go), write the state "formed" and their incarnations. If the
-//      others have already bootstrapped with this member, continue like a joining member at its step 3.
-//   4. Write the initial configuration as entry 1 of term 1; a start rewrites it if it is missing. The member
-//      can now vote.
-//   5. Write the state "ready" once that configuration is applied. From now on, a missing log or snapshot is an
-//      error, never a fresh start.
-//
-// A joining member creates it in these steps:
-//
-//   1. Write member.json with the state "joining" and the incarnation. A start that finds this state asks to
-//      join again with the same incarnation. If it was already admitted, that at most updates its address.
-//   2. The cluster admits it with a configuration entry (Config.Join).
-//   3. Create empty stores, and write the state "joined" and the cluster ID. The member now waits for the
-//      leader. Its incarnation is not a voter in any configuration (admission.go), so an empty log cannot have
-//      lost anything that counted.
-//   4. Write the state "ready" once a configuration that includes it is applied. Only after that, and once it
-//      has caught up, is it promoted to voter (memberchange.go).
-//
-// A members.json is left over from a version that kept incarnations outside the configuration. It is neither
-// read nor written.
-
-// identity is the content of member.json.
-type identity struct {
+// Identity is the content of member.json.
+type Identity struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
 	// Origin is the provisional cluster ID that the member used before the bootstrap (clusterid.go).
 	Origin string `json:"origin,omitempty"`
 	// Sized is set if the directory was created by a release that derives its limits from memory and disk size
-	// (see Node.Upgraded).
+	// (see raftnode.Node.Upgraded).
 	Sized bool `json:"sized,omitempty"`
 	// FirstLevel is the feature level of the release that created the directory; 0 if that release predates
 	// level 8.
@@ -86,7 +51,7 @@ type identity struct {
 	// BecomesVoter is set while a member that joined as a voter awaits its promotion.
 	BecomesVoter bool `json:"becomes_voter,omitempty"`
 	// TLSOnly makes the member refuse peers without TLS. It is set if the directory was created with a
-	// certificate (Config.PeerTLS), or once all members have one.
+	// certificate (Options.TLS), or once all members have one.
 	TLSOnly bool `json:"tls_only,omitempty"`
 }
 
@@ -98,24 +63,31 @@ const (
 	formatReusedFiles = 2
 )
 
+// Values of Identity.State. The package documentation describes the transitions.
 const (
 	stateNew     = "new"
 	stateFormed  = "formed"
 	stateJoining = "joining"
-	stateJoined  = "joined"
-	stateReady   = "ready"
-	// stateRecovering marks a directory whose recovery has begun but not completed.
-	stateRecovering = "recovering"
+	StateJoined  = "joined"
+	StateReady   = "ready"
+	// StateRecovering marks a directory whose recovery has begun but not completed.
+	StateRecovering = "recovering"
 )
 
-// dataDir is a locked data directory.
-type dataDir struct {
+// Kinds of log.
+const (
+	LogStoreWAL    = "wal"
+	LogStoreBoltDB = "boltdb"
+)
+
+// Dir is a locked data directory.
+type Dir struct {
 	path string
 	lock *os.File
 }
 
-// openDataDir creates the directory if necessary, and locks it.
-func openDataDir(path string) (*dataDir, error) {
+// Lock creates the directory if necessary, and locks it.
+func Lock(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
@@ -130,17 +102,21 @@ func openDataDir(path string) (*dataDir, error) {
 		}
 		return nil, fmt.Errorf("locking data directory %s: %w", path, err)
 	}
-	return &dataDir{path: path, lock: lock}, nil
+	return &Dir{path: path, lock: lock}, nil
 }
 
-func (d *dataDir) close() { d.lock.Close() }
+// Close unlocks the directory.
+func (d *Dir) Close() { d.lock.Close() }
 
-func (d *dataDir) file(parts ...string) string {
+// Path returns the directory's path.
+func (d *Dir) Path() string { return d.path }
+
+func (d *Dir) file(parts ...string) string {
 	return filepath.Join(append([]string{d.path}, parts...)...)
 }
 
-// identity reads member.json. It returns nil if the file does not exist.
-func (d *dataDir) identity() (*identity, error) {
+// Identity reads member.json. It returns nil if the file does not exist.
+func (d *Dir) Identity() (*Identity, error) {
 	path := d.file("member.json")
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -149,7 +125,7 @@ func (d *dataDir) identity() (*identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	id := new(identity)
+	id := new(Identity)
 	if err := json.Unmarshal(b, id); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -157,7 +133,7 @@ func (d *dataDir) identity() (*identity, error) {
 		return nil, fmt.Errorf("%s: the data directory has format %d; this version supports up to %d", path, id.Format, formatReusedFiles)
 	}
 	switch id.State {
-	case stateNew, stateFormed, stateJoined, stateReady, stateRecovering:
+	case stateNew, stateFormed, StateJoined, StateReady, StateRecovering:
 		if id.ID != "" && id.Cluster != "" {
 			return id, nil
 		}
@@ -169,11 +145,11 @@ func (d *dataDir) identity() (*identity, error) {
 	return nil, fmt.Errorf("%s: incomplete", path)
 }
 
-// setIdentity atomically replaces member.json.
-func (d *dataDir) setIdentity(id *identity) error { return d.writeJSON("member.json", id) }
+// SetIdentity atomically replaces member.json.
+func (d *Dir) SetIdentity(id *Identity) error { return d.writeJSON("member.json", id) }
 
 // writeJSON atomically replaces a file in the data directory.
-func (d *dataDir) writeJSON(name string, v any) error {
+func (d *Dir) writeJSON(name string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
@@ -187,7 +163,7 @@ func (d *dataDir) writeJSON(name string, v any) error {
 }
 
 // others lists the directory's entries except LOCK, member.json, temporary files and lost+found.
-func (d *dataDir) others() ([]string, error) {
+func (d *Dir) others() ([]string, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return nil, err
@@ -201,15 +177,19 @@ func (d *dataDir) others() ([]string, error) {
 	return names, nil
 }
 
-// missingIdentity returns the error for a directory that has the given entry, but no member.json.
-func (d *dataDir) missingIdentity(entry string) error {
-	return fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, entry)
+// CheckEmpty returns an error if a directory without member.json has any other content.
+func (d *Dir) CheckEmpty() error {
+	others, err := d.others()
+	if len(others) > 0 {
+		return fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
+	}
+	return err
 }
 
 // foreign returns the relative path of a file that an unfinished initialization cannot have created, or "" if
 // there is none. An uninitialized member takes no snapshot and sees no election, so a snapshot or a term above
 // 1 must have been copied here from an initialized data directory.
-func (d *dataDir) foreign() (string, error) {
+func (d *Dir) foreign() (string, error) {
 	if name, err := memberfiles.Foreign(d.path); name != "" || err != nil {
 		return name, err
 	}
@@ -230,101 +210,112 @@ func (d *dataDir) foreign() (string, error) {
 	return "", nil
 }
 
-// claim returns the directory's identity, after checking it against the configuration. An uninitialized
+// claim returns the directory's identity, after checking it against the options. An uninitialized
 // directory gets a new member.json, and the second result then reports that its stores must be created.
-func (d *dataDir) claim(c *Config) (*identity, bool, error) {
-	id, err := d.identity()
+func (d *Dir) claim(o *Options) (*Identity, bool, error) {
+	id, err := d.Identity()
 	if err != nil {
 		return nil, false, err
 	}
 	unclaimed := id == nil
-	if id != nil && id.ID != c.ID && id.State == stateJoining {
+	if id != nil && id.ID != o.ID && id.State == stateJoining {
 		// The directory is from an unfinished join under another ID, usually an ID that was already taken. It
 		// holds no data, so start over. Use a new incarnation, because the old one may have been admitted
 		// without the response arriving.
 		id = nil
 	}
-	if id != nil && id.ID != c.ID {
-		return nil, false, &foreignDirError{d.path, id.ID, id.Cluster, c.ID}
+	if id != nil && id.ID != o.ID {
+		return nil, false, &ForeignError{d.path, id.ID, id.Cluster, o.ID}
 	}
-	if id != nil && id.TLSOnly && c.PeerTLS == nil {
-		return nil, false, fmt.Errorf("member %s requires TLS, according to its data directory %s: start it with --certs", c.ID, d.path)
+	if id != nil && id.TLSOnly && !o.TLS {
+		return nil, false, fmt.Errorf("member %s requires TLS, according to its data directory %s: start it with --certs", o.ID, d.path)
 	}
-	if id != nil && id.State == stateRecovering {
+	if id != nil && id.State == StateRecovering {
 		return nil, false, fmt.Errorf("data directory %s was being recovered: run the recovery again to complete it", d.path)
 	}
-	if id != nil && (id.State == stateReady || id.State == stateJoined || id.State == stateFormed) {
-		if c.LogStore != "" && id.LogStore != c.LogStore {
-			return nil, false, fmt.Errorf("data directory %s has a log of kind %q, not %q", d.path, id.LogStore, c.LogStore)
+	if id != nil && (id.State == StateReady || id.State == StateJoined || id.State == stateFormed) {
+		if o.LogStore != "" && id.LogStore != o.LogStore {
+			return nil, false, fmt.Errorf("data directory %s has a log of kind %q, not %q", d.path, id.LogStore, o.LogStore)
 		}
 		if id.Incarnation == "" { // created before incarnations existed
-			id.Incarnation, id.JoinedAt = newIncarnation(), 1
-			return id, false, d.setIdentity(id)
+			id.Incarnation, id.JoinedAt = NewIncarnation(), 1
+			return id, false, d.SetIdentity(id)
 		}
 		return id, false, nil
+	}
+	if unclaimed {
+		if err := d.CheckEmpty(); err != nil {
+			return nil, false, err
+		}
 	}
 	others, err := d.others()
 	if err != nil {
 		return nil, false, err
-	}
-	if unclaimed && len(others) > 0 {
-		return nil, false, d.missingIdentity(others[0])
 	}
 	if foreign, err := d.foreign(); err != nil {
 		return nil, false, fmt.Errorf("data directory %s: %w", d.path, err)
 	} else if foreign != "" {
 		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data, use the whole directory that it came from, including member.json", d.path, foreign)
 	}
-	made := identity{Sized: true, FirstLevel: store.Level, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
+	made := Identity{Sized: true, FirstLevel: o.Level, Format: identityFormat, ID: o.ID, LogStore: cmp.Or(o.LogStore, LogStoreWAL), TLSOnly: o.TLS}
 	if id != nil {
 		made.Incarnation = id.Incarnation
 	}
-	made.Incarnation = cmp.Or(made.Incarnation, newIncarnation())
+	made.Incarnation = cmp.Or(made.Incarnation, NewIncarnation())
 	switch {
-	case c.Join != nil:
-		made.State, made.BecomesVoter = stateJoining, !c.Replica
-	case len(c.InitialCluster) == 0:
+	case o.Join != nil:
+		made.State, made.BecomesVoter = stateJoining, !o.Replica
+	case len(o.InitialCluster) == 0:
 		return nil, false, fmt.Errorf("data directory %s is not initialized: specify the initial cluster, or a cluster to join", d.path)
 	default:
-		if err := c.checkInitialCluster(); err != nil {
+		if err := o.checkInitialCluster(); err != nil {
 			return nil, false, err
 		}
 		made.State, made.JoinedAt = stateNew, 1
 		// An earlier join may have succeeded without its response arriving. The member then still needs its
 		// promotion.
 		made.BecomesVoter = id != nil && id.BecomesVoter
-		made.Origin = originOf(c.InitialCluster, c.ClusterToken)
+		made.Origin = o.Origin
 		made.Cluster = made.Origin
-		made.Peers = addresses(c.InitialCluster)
+		made.Peers = o.InitialCluster
 	}
 	for _, name := range others { // files left by an initialization that never completed
 		if err := os.RemoveAll(d.file(name)); err != nil {
 			return nil, false, err
 		}
 	}
-	return &made, true, d.setIdentity(&made)
+	return &made, true, d.SetIdentity(&made)
 }
 
 // incarnationBytes is the number of random bytes in an incarnation.
 const incarnationBytes = 10
 
-// newIncarnation returns a random ID for a data directory.
-func newIncarnation() string {
+// NewIncarnation returns a random ID for a data directory.
+func NewIncarnation() string {
 	var b [incarnationBytes]byte
 	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }
 
 // checkInitialCluster checks that InitialCluster lists this member at its advertised address.
-func (c *Config) checkInitialCluster() error {
-	for _, p := range c.InitialCluster {
-		if p.ID != c.ID {
-			continue
-		}
-		if own := c.AdvertisePeer; own != "" && own != p.Addr {
-			return fmt.Errorf("initial cluster: member %s is listed at %s, but advertises %s", p.ID, p.Addr, own)
-		}
-		return nil
+func (o *Options) checkInitialCluster() error {
+	listedAt, listed := o.InitialCluster[o.ID]
+	switch {
+	case !listed:
+		return fmt.Errorf("initial cluster: this member, %s, is not in the list", o.ID)
+	case o.AdvertisePeer != "" && o.AdvertisePeer != listedAt:
+		return fmt.Errorf("initial cluster: member %s is listed at %s, but advertises %s", o.ID, listedAt, o.AdvertisePeer)
 	}
-	return fmt.Errorf("initial cluster: this member, %s, is not in the list", c.ID)
+	return nil
+}
+
+// ReplaceAdvice is appended to the errors of a member that cannot use its data directory.
+const ReplaceAdvice = "if trivet status shows a healthy quorum of other members, replace this member; " +
+	"otherwise keep its data directory, which trivet recover may need"
+
+// ForeignError is returned when a member is started on another member's data directory.
+type ForeignError struct{ dir, owner, cluster, id string }
+
+func (e *ForeignError) Error() string {
+	return fmt.Sprintf("data directory %s belongs to member %s of cluster %s, not to %s", e.dir, e.owner, e.cluster, e.id)
 }
