@@ -1,9 +1,9 @@
 package raftnode
 
 import (
-	"fmt"
-
 	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/recovery"
 )
 
 // nameEntryInPanic must be deferred while an entry is applied. The process still ends, because the state is
@@ -11,11 +11,6 @@ import (
 // itself, since a log line might not be flushed.
 func nameEntryInPanic(l *raft.Log) {
 	if cause := recover(); cause != nil {
-		panic(panicAt(l, cause))
+		panic(recovery.PanicError(l, cause))
 	}
-}
-
-func panicAt(l *raft.Log, cause any) error {
-	return fmt.Errorf("panic while applying log entry %d of term %d: %v; if every member stops at this entry, see trivet recover --stop-before %[1]d",
-		l.Index, l.Term, cause)
 }

@@ -178,7 +178,7 @@ func (b *bootstrapper) clusterID() string {
 	if b.inCluster && !b.final {
 		return b.cluster
 	}
-	return bootstrapID(b.origin, b.proposal)
+	return raftconf.BootstrapID(b.origin, b.proposal)
 }
 
 // expects reports whether the running cluster with the given ID is the result of the bootstrap in which this
@@ -190,7 +190,7 @@ func (b *bootstrapper) expects(cluster string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, a := range b.responses {
-		if cluster == bootstrapID(b.origin, a.proposal) {
+		if cluster == raftconf.BootstrapID(b.origin, a.proposal) {
 			return true
 		}
 	}

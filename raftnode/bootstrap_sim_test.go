@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 
 	"github.com/stretchr/testify/require"
@@ -126,7 +127,7 @@ func TestSimBootstrapResumesAfterACrashBetweenSavingTermAndFirstEntry(t *testing
 		for _, id := range s.ids {
 			disk.incarnations[id] = s.members[id].disk.incarnation
 		}
-		disk.cluster = bootstrapID(originOf(s.peers(), ""), disk.incarnations)
+		disk.cluster = raftconf.BootstrapID(raftconf.OriginOf(addresses(s.peers()), ""), disk.incarnations)
 		stable, err := raftstore.NewStable(disk, "simulated stable store", nil)
 		require.NoError(t, err)
 		require.NoError(t, stable.Claim("n3", true))

@@ -40,6 +40,7 @@
 //	transport        Raft messages between members
 //	peer             the peer port, shared by Raft and Trivet's own requests
 //	datadir          the data directory, and the member's identity in it
+//	recovery         a new cluster from a stopped member's data directory
 //	raftstore        checked wrappers around the log store and the stable store
 //	wal              the log on disk
 //	snapshotdir      snapshots on disk

@@ -15,6 +15,7 @@ import (
 
 	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/readindex"
 )
 
@@ -222,7 +223,7 @@ func TestSimCorruptEntryStopsARunningMember(t *testing.T) {
 		require.Nil(t, simPut(s.leader(), "k", "after", 10*time.Second))
 		// Open rejects the corrupt log, and names it.
 		_, err := Open(Config{
-			ID: leader.ID(), storage: ld.storage(originOf(s.peers(), ""), s.peers()), PeerListener: s.net.Listen(leader.ID()),
+			ID: leader.ID(), storage: ld.storage(raftconf.OriginOf(addresses(s.peers()), ""), s.peers()), PeerListener: s.net.Listen(leader.ID()),
 			Logger: testLog(t), InitialCluster: s.peers(),
 		})
 		require.ErrorContains(t, err, fmt.Sprintf("log entry %d in simulated log", victim))

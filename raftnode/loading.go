@@ -8,6 +8,7 @@ import (
 
 	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
+	"trivet/raftnode/internal/datadir"
 	"trivet/store"
 )
 
@@ -48,11 +49,9 @@ func (n *Node) stateDropped(openViews func() int) {
 	runtime.GC()
 }
 
-const spoolPattern = "restore-*.tmp"
-
 // openSpool returns a file for the upload of a restore.
 func (n *Node) openSpool() (store.SpoolFile, error) {
-	f, err := atomicfile.CreateUnlinked(n.cfg.DataDir, spoolPattern)
+	f, err := atomicfile.CreateUnlinked(n.cfg.DataDir, datadir.SpoolPattern)
 	if err != nil {
 		n.log.Warn("cannot create a temporary file, so the backup is staged in memory", "error", err)
 		return nil, err

@@ -73,7 +73,7 @@ func TestRecoverDiscardsFromAPanickingEntryOnlyWithStopBefore(t *testing.T) {
 	for _, c := range []struct{ boltDB, snapshot bool }{{false, false}, {false, true}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			dir, poison := poisonedDir(t, c.boltDB, c.snapshot)
-			o := RecoverOptions{onEntry: func(_ *store.Store, e *trivetpb.Entry) {
+			o := RecoverOptions{OnEntry: func(_ *store.Store, e *trivetpb.Entry) {
 				if putsPoison(e) {
 					panic("a bug")
 				}
@@ -105,7 +105,7 @@ func TestRecoverDiscardsFromAPanickingEntryOnlyWithStopBefore(t *testing.T) {
 
 func TestRecoverKeepsTheLogIfItsSnapshotWouldNotLoad(t *testing.T) {
 	dir, _ := poisonedDir(t, false, false)
-	o := RecoverOptions{onEntry: func(s *store.Store, e *trivetpb.Entry) {
+	o := RecoverOptions{OnEntry: func(s *store.Store, e *trivetpb.Entry) {
 		if item, _, _ := s.Get([]byte("first")); putsPoison(e) {
 			item.Value[0]++
 		}
@@ -138,7 +138,7 @@ func TestRecoverSpoolsAReplayedRestoreAndDropsThePreviousState(t *testing.T) {
 	closeNode(t, n)
 
 	var spooled uint64
-	r, err := recoverAloneWith(dir, RecoverOptions{MemoryBytes: 64, onEntry: func(s *store.Store, e *trivetpb.Entry) {
+	r, err := recoverAloneWith(dir, RecoverOptions{MemoryBytes: 64, OnEntry: func(s *store.Store, e *trivetpb.Entry) {
 		if slices.ContainsFunc(e.Commands, func(c *trivetpb.Command) bool { return c.GetRestoreCommit() != nil }) {
 			spooled = s.SpooledBytes()
 			view, _ = s.View(0) // the current revision is always available

@@ -25,6 +25,7 @@ import (
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
+	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
 )
 
@@ -151,7 +152,7 @@ func (s *sim) config(id string) Config {
 		Logger: testLog(s.t),
 		// Simulations rely on an idle cluster writing nothing.
 		firstLevel: store.Level,
-		storage:    m.disk.storage(originOf(s.peers(), ""), s.peers()),
+		storage:    m.disk.storage(raftconf.OriginOf(addresses(s.peers()), ""), s.peers()),
 		// The harder case: a deposed leader leaves more entries behind.
 		inFlight: groupcommit.MaxInFlightFar,
 		onApplied: func(index, hash uint64) {

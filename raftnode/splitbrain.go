@@ -13,7 +13,7 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// A duplicate is another running cluster with the same origin (clusterid.go), usually because a wiped initial
+// A duplicate is another running cluster with the same origin (raftconf/clusterid.go), usually because a wiped initial
 // member bootstrapped again. Status.Twins lists them. A member does not bootstrap while it knows of one. If it
 // learns of one later, it reports a split brain and keeps running, because only an operator can tell which
 // cluster has the data that matters.

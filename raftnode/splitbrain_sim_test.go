@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/testing/longtest"
+	"trivet/raftnode/internal/raftconf"
 )
 
 // growAndWipe adds voters until they are a quorum, wipes all initial members, and returns the cluster ID.
@@ -89,7 +90,7 @@ func TestSimDuplicateClustersReportEachOther(t *testing.T) {
 }
 
 func TestOriginOfAClusterNeverChanges(t *testing.T) {
-	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
+	origin := raftconf.OriginOf(addresses([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}), "")
 	require.Equal(t, "8e86d9936b0ac069", origin)
 }
 

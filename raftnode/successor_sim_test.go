@@ -10,6 +10,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftconf"
 )
 
 // recoverAlone makes a member a cluster of its own.
@@ -150,7 +151,7 @@ func TestSimSuccessorTellsAnUntrustedCallerOnlyThatItsClusterWasReplaced(t *test
 		}
 		want := &trivetpb.HelloReply{Code: trivetpb.HelloReply_OTHER_CLUSTER, ClusterId: successor.ClusterID(), Successor: true}
 		require.EqualExportedValues(s.t, want, replyTo(old))
-		for _, cluster := range []string{successor.ClusterID(), old[:originLen] + "00000000", ""} {
+		for _, cluster := range []string{successor.ClusterID(), old[:raftconf.OriginLen] + "00000000", ""} {
 			require.EqualExportedValues(s.t, &trivetpb.HelloReply{}, replyTo(cluster), cluster)
 		}
 		require.Empty(s.t, successor.Status().Twins)

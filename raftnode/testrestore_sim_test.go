@@ -9,6 +9,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/memnet"
+	"trivet/raftnode/internal/raftconf"
 )
 
 // runWithRestoredCluster runs f with a cluster of voters and one replica. The replica is stopped, and a new
@@ -28,7 +29,7 @@ func runWithRestoredCluster(t *testing.T, voters int, f func(s *sim, restored *N
 
 		c := s.config(replica)
 		c.InitialCluster, c.onApplied, c.onLeading = []Peer{{ID: replica, Addr: memnet.Addr(replica)}}, nil, nil
-		c.storage = newSimDisk().storage(originOf(c.InitialCluster, ""), c.InitialCluster)
+		c.storage = newSimDisk().storage(raftconf.OriginOf(addresses(c.InitialCluster), ""), c.InitialCluster)
 		restored, err := Open(c)
 		require.NoError(s.t, err)
 		defer restored.Close(s.t.Context())

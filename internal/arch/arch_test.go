@@ -48,7 +48,9 @@ var layers = map[string]layer{
 		},
 		uses: []string{"schema", "shared", "store", "replication"}, isolated: true, never: []string{"net/http"},
 	},
-	"member": {dirs: []string{"raftnode"}, uses: []string{"schema", "shared", "store", "replication", "parts"}, never: []string{"net/http"}},
+	// Recovery works on a stopped member's files, so it needs none of the parts.
+	"recovery": {dirs: []string{"raftnode/internal/recovery"}, uses: []string{"schema", "shared", "store", "replication"}, never: []string{"net/http"}},
+	"member":   {dirs: []string{"raftnode"}, uses: []string{"schema", "shared", "store", "replication", "parts", "recovery"}, never: []string{"net/http"}},
 
 	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
 	"apis":       {dirs: []string{"httpapi", "internal/etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},

@@ -22,7 +22,7 @@ type Identity struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
-	// Origin is the provisional cluster ID that the member used before the bootstrap (clusterid.go).
+	// Origin is the provisional cluster ID that the member used before the bootstrap (raftconf/clusterid.go).
 	Origin string `json:"origin,omitempty"`
 	// Sized is set if the directory was created by a release that derives its limits from memory and disk size
 	// (see raftnode.Node.Upgraded).
@@ -73,6 +73,9 @@ const (
 	// StateRecovering marks a directory whose recovery has begun but not completed.
 	StateRecovering = "recovering"
 )
+
+// SpoolPattern is the name pattern of the temporary file that holds the upload of a restore.
+const SpoolPattern = "restore-*.tmp"
 
 // Kinds of log.
 const (

@@ -185,10 +185,10 @@ func printRecovery(out io.Writer, r raftnode.Recovery) {
 	fmt.Fprintf(out, "previous members:")
 	for _, m := range r.Before {
 		role := ""
-		if !m.Voter {
+		if m.Replica {
 			role = " (replica)"
 		}
-		fmt.Fprintf(out, " %s=%s%s", m.ID, m.Peer, role)
+		fmt.Fprintf(out, " %s=%s%s", m.ID, m.Addr, role)
 	}
 	fmt.Fprintf(out, "\nvoters of the new cluster %s:", r.NewCluster)
 	for _, p := range r.After {

@@ -1,4 +1,4 @@
-package raftnode
+package recovery
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// Discarded describes the log entries that RecoverOptions.StopBefore leaves out.
+// Discarded describes the log entries that Options.StopBefore leaves out.
 type Discarded struct {
 	FirstIndex, LastIndex uint64
 	// Counts has the number of commands of each kind, such as "put", or "expire" for background work.

@@ -1,4 +1,4 @@
-package raftnode
+package recovery
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/datadir"
 	"trivet/store"
 )
 
@@ -20,7 +21,7 @@ func newOfflineStore(dir string, memoryBytes uint64) *store.Store {
 	s.SetLoadOptions(store.LoadOptions{
 		LargeBytes: sizing.LargeState(memoryBytes),
 		Dropped:    func(func() int) { runtime.GC() },
-		OpenSpool:  func() (store.SpoolFile, error) { return atomicfile.CreateUnlinked(dir, spoolPattern) },
+		OpenSpool:  func() (store.SpoolFile, error) { return atomicfile.CreateUnlinked(dir, datadir.SpoolPattern) },
 	})
 	return s
 }
@@ -96,14 +97,14 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 	}
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = panicAt(l, cause)
+			err = PanicError(l, cause)
 		}
 	}()
-	var decoder trivetpb.Decoder // as in fsm.apply; UnmarshalVT would reject deeply nested entries
+	var decoder trivetpb.Decoder // as in raftnode/apply.go; UnmarshalVT would reject deeply nested entries
 	entry, err := decoder.Entry(l.Data)
 	if err == nil {
-		if r.options.onEntry != nil {
-			r.options.onEntry(r.store, entry)
+		if r.options.OnEntry != nil {
+			r.options.OnEntry(r.store, entry)
 		}
 		_, err = r.store.Apply(l.Index, entry)
 	}
@@ -114,4 +115,10 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 		return fmt.Errorf("log entry %d cannot be applied by this version: %w", l.Index, err)
 	}
 	return nil
+}
+
+// PanicError describes a panic while an entry was applied, and says how to recover from it.
+func PanicError(l *raft.Log, cause any) error {
+	return fmt.Errorf("panic while applying log entry %d of term %d: %v; if every member stops at this entry, see trivet recover --stop-before %[1]d",
+		l.Index, l.Term, cause)
 }
