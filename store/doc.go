@@ -36,7 +36,7 @@
 //   - Exactly-once writes: session.go, resultcache.go and identity.go.
 //   - API tokens: apitoken.go.
 //   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.
-//   - Watches: watch.go and watchhub.go.
+//   - Watches: watch.go and package watch.
 //   - Snapshots: snapshot.go, restore.go, restorecommit.go, leftovers.go, lineage.go and hash.go.
 //   - Validation and upgrades: check.go, checkcommand.go, level.go and package validate.
 //

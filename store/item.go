@@ -42,17 +42,7 @@ func (i Item) Proto() *trivetpb.Item {
 }
 
 // itemOf returns a version of the key as an item. The item shares the version's value.
-func itemOf(key string, v *keyindex.Version) Item {
-	return Item{
-		Key:            key,
-		Value:          v.Bytes(),
-		CreateRevision: v.Create(),
-		ModRevision:    v.Mod,
-		Version:        v.Number(),
-		Lease:          v.Lease(),
-		Evictable:      v.Evictable(),
-	}
-}
+func itemOf(key string, v *keyindex.Version) Item { return keyindex.ItemOf(key, v) }
 
 // itemBytes returns the size of a live item, as the quota counts it.
 func itemBytes(key string, v *keyindex.Version) uint64 { return itemBytesOf(len(key), v) }

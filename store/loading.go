@@ -109,7 +109,7 @@ func (s *Store) drop(remnant *state, stats Stats) *pins {
 	old := s.state.pins
 	old.dropped.Store(true)
 	s.state = remnant
-	s.watches.dropFrames()
+	s.watches.DropFrames()
 	s.mu.gap.CompareAndSwap(nil, &gap{stats, make(chan struct{})})
 	return old
 }

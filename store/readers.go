@@ -5,12 +5,13 @@ import (
 	"sync"
 
 	"trivet/internal/sizing"
+	"trivet/store/internal/watch"
 )
 
 // SetMemoryLimit sizes what this Store holds in addition to the replicated state: frames for watchers, and
 // compacted versions for slow readers. It must be called before the Store is used.
 func (s *Store) SetMemoryLimit(bytes uint64) {
-	s.watches.ring.maxBytes = int64(sizing.Scale(ringBytes, bytes))
+	s.watches.Limits.RingBytes = int64(sizing.Scale(watch.RingBytes, bytes))
 	s.readers.limit = bytes / 8
 }
 

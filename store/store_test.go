@@ -348,9 +348,6 @@ func TestPackageHasNoNondeterminism(t *testing.T) {
 		require.NoError(t, err)
 		for _, i := range f.Imports {
 			path := strings.Trim(i.Path.Value, `"`)
-			if path == "maps" && name == "watchlarge.go" { // this file's state is not replicated
-				continue
-			}
 			for _, bad := range []string{"net", "os", "time", "math/rand", "crypto/rand", "maps", "github.com/hashicorp", "trivet/raftnode", "trivet/httpapi"} {
 				require.False(t, path == bad || strings.HasPrefix(path, bad+"/"), "%s imports %s", name, path)
 			}
@@ -358,7 +355,7 @@ func TestPackageHasNoNondeterminism(t *testing.T) {
 		source, err := os.ReadFile(name)
 		require.NoError(t, err)
 		switch name {
-		case "queuewait.go", "watchhub.go", "watchlarge.go": // these files' state is not replicated
+		case "queuewait.go": // this file's state is not replicated
 			continue
 		case "index.go", "indexsnapshot.go", "verifypieces.go": // may look up in a map
 			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes|(p\.)?(known|found)\b)`, string(source))

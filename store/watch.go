@@ -1,201 +1,52 @@
 package store
 
-import "trivet/internal/trivetpb"
+import (
+	"trivet/internal/trivetpb"
+	"trivet/store/internal/watch"
+)
 
-// Watcher iterates over the changes to a key range. It returns each revision that changed the range exactly
-// once, in order, until it fails.
-//
-// It buffers about readBytes of history, and shares the events of large revisions with other watchers. It
-// blocks neither writes nor compaction, and fails with COMPACTED if it falls behind the retained history.
-//
-// A Watcher is not safe for concurrent use, and must be closed.
-type Watcher struct {
-	store *Store
-	group *watchGroup
+type (
+	// Watcher iterates over the changes to a key range. It returns each revision that changed the range exactly
+	// once, in order, until it fails. It is not safe for concurrent use, and must be closed.
+	Watcher = watch.Watcher
+	// Frame holds one revision's changes to a watched range, in order. It is immutable.
+	Frame = watch.Frame
+	// Event is a change to one key.
+	Event = watch.Event
+)
 
-	// at is the link after the last frame returned, or nil while the watcher reads the history.
-	at *link
-	// seen is the last revision that was read from the history. It is used while at is nil.
-	seen uint64
-	// backlog holds the frames that were read from the history but not returned yet.
-	backlog []*Frame
-	through uint64
-
-	// place is the watcher's index in its group's sleepers, if it is among them. It is guarded by the group's
-	// mu.
-	place int
-
-	opened uint64
-	err    error // sticky
-	closed bool
-}
+// FrameEncodings is the number of encodings that a Frame can cache for the HTTP API.
+const FrameEncodings = watch.FrameEncodings
 
 // Watch watches a range from a revision, or from the next one for 0. A nil range means all keys;
 // the range is not retained. The error is a *trivetpb.Problem: COMPACTED, FUTURE_REVISION beyond
 // the next revision, or NOT_FRESH while the Store is Loading.
 func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
-	// The lock excludes Apply, so the watcher misses no change between entries.
+	return s.watches.Watch(keys, from)
+}
+
+// Watchers returns the number of open watchers.
+func (s *Store) Watchers() int { return s.watches.Watchers() }
+
+// readHistory calls read under the read lock. It fails without waiting while the Store is Loading.
+func (s *Store) readHistory(read func(watch.History) error) error {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	st := s.state
-	switch {
-	case s.Loading():
-		return nil, NotLoaded()
-	case from == 0:
-		from = st.revision + 1
-	case from == 1 && st.compactRevision == 1:
-		from = 2 // revision 1 is the empty store, and has no changes
-	case from > st.revision+1:
-		return nil, futureWatch(from, st)
-	case from <= st.compactRevision:
-		return nil, compactedWatch(from, st)
+	if s.Loading() {
+		return NotLoaded()
 	}
-	w := &Watcher{store: s, group: s.watches.join(keys, st.revision), seen: from - 1, through: from - 1, opened: st.revision}
-	if from > st.revision {
-		w.at = w.group.tail
-	}
-	return w, nil
+	return read(s.state.watchHistory())
 }
 
-// Opened returns the store's revision when the watcher was opened.
-func (w *Watcher) Opened() uint64 { return w.opened }
-
-// Sharing returns the number of watchers of exactly the same range, including this one.
-func (w *Watcher) Sharing() int { return int(w.group.members.Load()) }
-
-// Through returns a revision up to which all changes have been returned.
-func (w *Watcher) Through() uint64 { return w.through }
-
-// Next returns the next frame without waiting for new changes. If it returns nil, all changes up to Through
-// have been returned, and Ready signals when there are more. A watcher that has fallen behind waits for its
-// turn to read the history, and briefly takes the store's read lock.
-//
-// An error is permanent. It is a *trivetpb.Problem: COMPACTED, FUTURE_REVISION if the store was rolled back, or
-// NOT_FRESH if it is Loading.
-func (w *Watcher) Next() (*Frame, error) {
-	for {
-		if len(w.backlog) > 0 {
-			f := w.backlog[0]
-			w.backlog[0] = nil
-			w.backlog = w.backlog[1:]
-			w.through = f.Revision
-			if len(f.withEvents().Events) == 0 { // a large revision that did not change the range
-				continue
-			}
-			return f, nil
-		}
-		w.backlog = nil
-		if w.at == nil {
-			w.through = max(w.through, w.seen)
-			if w.err == nil {
-				w.err = w.read()
-			}
-			if w.err != nil {
-				return nil, w.err
-			}
-			continue
-		}
-		// Load the revision before the frame, or through could skip a change; see watches.
-		revision := w.store.revision.Load()
-		f := w.at.frame.Load()
-		switch {
-		case f == nil:
-			w.through = max(w.through, revision)
-			return nil, nil
-		case f == lostFrame:
-			w.seen = max(w.through, w.at.lost-1)
-			w.at = nil
-		case f.Revision <= w.through:
-			w.at = f.after
-		default:
-			w.at = f.after
-			w.through = f.Revision
-			return f.withEvents(), nil
-		}
-	}
+func (st *state) watchHistory() watch.History {
+	return watch.History{Revision: st.revision, CompactRevision: st.compactRevision, Changes: &st.history.changes}
 }
 
-// Abreast reports whether both watchers are at the same position, so that Next would return the same frames. It
-// is false while either reads the history. The calling goroutine must own both.
-func (w *Watcher) Abreast(other *Watcher) bool {
-	return w.linked() && other.linked() && w.at == other.at && w.through == other.through
-}
+// Len implements watch.Changes.
+func (l *changeList) Len() int { return l.n }
 
-// SkipTo advances w past the frames that other has returned since the two were Abreast. The calling goroutine
-// must own both.
-func (w *Watcher) SkipTo(other *Watcher) {
-	w.at, w.through, w.err = other.at, other.through, other.err
-	if !other.linked() { // other has fallen behind meanwhile
-		w.at, w.seen = nil, w.through
-	}
-}
-
-// linked reports whether the next frame comes from the group's chain rather than the history.
-func (w *Watcher) linked() bool { return w.at != nil && len(w.backlog) == 0 }
-
-// Idle reports whether the watcher is caught up, so that Next would return nil. If so, it advances Through to
-// the current revision. It does not lock.
-func (w *Watcher) Idle() bool {
-	if !w.linked() {
-		return false
-	}
-	revision := w.store.revision.Load() // before the frame, as in Next
-	if w.at.frame.Load() != nil {
-		return false
-	}
-	w.through = max(w.through, revision)
-	return true
-}
-
-// Ready returns a channel that is closed when Next may have something to return. Call it only after Next has
-// returned nil.
-func (w *Watcher) Ready() <-chan struct{} {
-	if w.at == nil {
-		return alwaysReady
-	}
-	g := w.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	// The writer links a frame before it locks g.mu to collect waiters. So either this load sees the frame, or
-	// the writer sees the channel.
-	if w.at.frame.Load() != nil {
-		return alwaysReady
-	}
-	if g.ready == nil {
-		g.ready = make(chan struct{})
-	}
-	return g.ready
-}
-
-// Notify is an alternative to Ready for a goroutine that serves many watchers. It calls wake once, when Next
-// may have something to return. Call it only after Next has returned nil, and not again until wake is called.
-// wake must not block, and may be called during or shortly after Close.
-func (w *Watcher) Notify(wake func()) {
-	if g := w.group; w.at != nil {
-		g.mu.Lock()
-		asleep := w.at.frame.Load() == nil // checked under g.mu, for the same reason as in Ready
-		if asleep {
-			w.place, g.sleepers = len(g.sleepers), append(g.sleepers, sleeper{w, wake})
-		}
-		g.mu.Unlock()
-		if asleep {
-			return
-		}
-	}
-	wake()
-}
-
-var alwaysReady = func() chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}()
-
-// Close releases the watcher, which must not be used afterwards. It is idempotent.
-func (w *Watcher) Close() {
-	if !w.closed {
-		w.closed = true
-		w.group.forget(w)
-		w.store.watches.leave(w.group)
-	}
+// At implements watch.Changes.
+func (l *changeList) At(i int) watch.Change {
+	c := l.at(i)
+	return watch.Change{Chain: c.chain, Version: c.v}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/trivetpb"
-	"trivet/store/internal/keyindex"
 )
 
 func deleteCommand(key string) *trivetpb.Command {
@@ -30,6 +29,11 @@ func keepRevisions(t testing.TB, s *Store, n uint64) {
 	t.Helper()
 	mustApply(t, s, &trivetpb.Command{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{
 		Term: 1, Settings: &trivetpb.Settings{HistoryRevisions: n}}}})
+}
+
+// keyAlone returns the range of a single key.
+func keyAlone(key string) *trivetpb.KeyRange {
+	return &trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}
 }
 
 func mustWatch(t testing.TB, s *Store, keys *trivetpb.KeyRange, from uint64) *Watcher {
@@ -56,26 +60,36 @@ func drain(t testing.TB, w *Watcher) (frames []string) {
 
 // frameText returns everything about a frame.
 func frameText(f *Frame) string {
+	text := fmt.Sprint(f.Revision)
+	for _, e := range f.Events {
+		d := eventDetails{item: e.Item(), deleted: e.Deleted(), expired: e.Expired()}
+		d.prev, d.hasPrev = e.Prev()
+		text += d.text(e.Key, f.Revision)
+	}
+	return text
+}
+
+type eventDetails struct {
+	item, prev                Item
+	deleted, expired, hasPrev bool
+}
+
+func (d eventDetails) text(key string, revision uint64) string {
 	var b strings.Builder
-	fmt.Fprint(&b, f.Revision)
-	for i := range f.Events {
-		e := &f.Events[i]
-		it := e.Item()
-		fmt.Fprintf(&b, " %s", e.Key)
-		switch {
-		case e.Expired():
-			b.WriteString(" expired")
-		case e.Deleted():
-			b.WriteString(" deleted")
-		default:
-			fmt.Fprintf(&b, "=%s(%d %d)", it.Value, it.CreateRevision, it.Version)
-		}
-		if it.ModRevision != f.Revision || e.revision() != f.Revision {
-			b.WriteString(" at another revision")
-		}
-		if prev, ok := e.Prev(); ok {
-			fmt.Fprintf(&b, " before %s(%d %d)", prev.Value, prev.ModRevision, prev.Version)
-		}
+	fmt.Fprintf(&b, " %s", key)
+	switch {
+	case d.expired:
+		b.WriteString(" expired")
+	case d.deleted:
+		b.WriteString(" deleted")
+	default:
+		fmt.Fprintf(&b, "=%s(%d %d)", d.item.Value, d.item.CreateRevision, d.item.Version)
+	}
+	if d.item.ModRevision != revision {
+		b.WriteString(" at another revision")
+	}
+	if d.hasPrev {
+		fmt.Fprintf(&b, " before %s(%d %d)", d.prev.Value, d.prev.ModRevision, d.prev.Version)
 	}
 	return b.String()
 }
@@ -134,7 +148,7 @@ func TestWatchReturnsChanges(t *testing.T) {
 		w.Close()
 	}
 	require.Zero(t, s.Watchers())
-	requireNoWatches(t, s)
+	require.True(t, s.watches.Empty())
 }
 
 func TestWatcherNotifyCallsBackOnceWhenEventsAreAvailable(t *testing.T) {
@@ -160,19 +174,6 @@ func TestWatcherNotifyCallsBackOnceWhenEventsAreAvailable(t *testing.T) {
 	all[0].Close() // its former place is another's
 	mustApply(t, s, putText("k", "3"))
 	require.Equal(t, []int{2, 0, 1, 2, 0}, calls)
-}
-
-// requireNoWatches checks that nothing is left of closed watchers.
-func requireNoWatches(t testing.TB, s *Store) {
-	t.Helper()
-	h := &s.watches
-	require.Zero(t, h.present.Load())
-	require.Zero(t, h.watchers.Load())
-	require.Zero(t, btreeOf(&h.groups).Len())
-	require.Empty(t, h.index.root.nodes)
-	require.Nil(t, h.index.ranges.root)
-	require.Zero(t, h.ring.len())
-	require.Zero(t, h.ring.bytes.Load())
 }
 
 func TestWatchRejectsUnavailableRevision(t *testing.T) {
@@ -212,7 +213,7 @@ func TestWatcherGetsAllEventsOfAnEntryThatExceedsTheRetainedHistory(t *testing.T
 // COMPACTED.
 func TestLaggingWatcherReadsTheHistoryOrFailsOnceItIsCompacted(t *testing.T) {
 	s := New()
-	s.watches.ring.maxFrames = 2
+	s.watches.Limits.RingFrames = 2
 	keepRevisions(t, s, 10)
 	slow, slower := mustWatch(t, s, PrefixRange([]byte("k")), 0), mustWatch(t, s, PrefixRange([]byte("k")), 0)
 	other := mustWatch(t, s, keyAlone("other"), 0)
@@ -250,7 +251,7 @@ func TestWatcherSkipTo(t *testing.T) {
 	for writes := 1; writes <= kept+1; writes++ {
 		for taken := 1; taken <= writes; taken++ {
 			s := New()
-			s.watches.ring.maxFrames, s.watches.readChanges = 2, 5
+			s.watches.Limits.RingFrames, s.watches.Limits.ReadChanges = 2, 5
 			keepRevisions(t, s, kept)
 			first, second := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
 			require.False(t, first.Abreast(mustWatch(t, s, keyAlone("a"), 0)))
@@ -281,7 +282,7 @@ func TestWatcherSkipTo(t *testing.T) {
 // The frames and encodings for one range are made once, and not kept for long.
 func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 	s := New()
-	s.watches.ring.maxBytes = 10_000
+	s.watches.Limits.RingBytes = 10_000
 	a, b, late := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
 	encodings := 0
 	encode := func(f *Frame) []byte {
@@ -301,8 +302,9 @@ func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 		}
 		require.Same(t, &fa.Encoded(0, encode)[0], &fb.Encoded(0, encode)[0])
 		require.Equal(t, i+1, encodings)
-		require.LessOrEqual(t, s.watches.ring.bytes.Load(), int64(10_000+1_100))
-		require.LessOrEqual(t, s.watches.ring.len(), 6)
+		frames, bytes := s.watches.Retained()
+		require.LessOrEqual(t, bytes, int64(10_000+1_100))
+		require.LessOrEqual(t, frames, 6)
 	}
 	require.NotEmpty(t, first.Encoded(1, encode))
 	require.NotEmpty(t, first.Encoded(1, encode))
@@ -321,13 +323,13 @@ func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 	for _, w := range []*Watcher{a, b, late} {
 		w.Close()
 	}
-	requireNoWatches(t, s)
+	require.True(t, s.watches.Empty())
 }
 
 // A revision that is larger than what is read at once still comes as one frame.
 func TestWatchReturnsLargeRevisionAsOneFrame(t *testing.T) {
 	s := New()
-	s.watches.readChanges = 7
+	s.watches.Limits.ReadChanges = 7
 	for i := range 50 {
 		mustApply(t, s, putText(fmt.Sprintf("k%02d", i), ""))
 	}
@@ -338,16 +340,6 @@ func TestWatchReturnsLargeRevisionAsOneFrame(t *testing.T) {
 	require.Len(t, frames, 11)
 	require.Equal(t, 10, strings.Count(frames[10], "deleted"))
 	require.EqualValues(t, 53, w.Through())
-}
-
-func TestWatchEventDistinguishesExpiryFromDeletion(t *testing.T) {
-	e := Event{Key: "k", v: keyindex.NewTombstone(nil, 5, 0, keyindex.Expired), prev: keyindex.NewVersion(nil, 2, 0, keyindex.Numbers{Create: 2, Number: 1, Lease: 0}, nil)}
-	require.True(t, e.Deleted())
-	require.True(t, e.Expired())
-	require.Equal(t, Item{Key: "k", Value: []byte{}, ModRevision: 5}, e.Item())
-	e.v = keyindex.NewTombstone(nil, 5, 0, keyindex.Deleted)
-	require.True(t, e.Deleted())
-	require.False(t, e.Expired())
 }
 
 // After a snapshot was installed, watchers continue if its history reaches back to their position.

@@ -34,7 +34,9 @@ func TestLargeRevisionSharesEventsAcrossRanges(t *testing.T) {
 	runtime.ReadMemStats(&after)
 	// An event has 32 bytes, so one for each key and range would be 96 MB.
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(16<<20))
-	require.Less(t, s.watches.ring.bytes.Load(), int64(keys*(eventBytes+10)+2*ranges*eventBytes))
+	const eventBytes = 192 // the overhead that is counted for each event
+	_, retained := s.watches.Retained()
+	require.Less(t, retained, int64(keys*(eventBytes+10)+2*ranges*eventBytes))
 
 	var first *Frame
 	for _, w := range append(all, half...) {

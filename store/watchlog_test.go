@@ -23,7 +23,24 @@ type changeLog struct {
 	last uint64
 	// events has all events, except those of an entry that were then replaced by a restored backup
 	// in the same entry.
-	events []Event
+	events []loggedEvent
+}
+
+type loggedEvent struct {
+	key, text string
+	revision  uint64
+}
+
+func logEvent(c change) loggedEvent {
+	key, deleted := c.chain.Key(), !c.v.Live()
+	d := eventDetails{item: Item{ModRevision: c.v.Mod}, deleted: deleted, expired: deleted && c.v.Expired(), hasPrev: c.v.Prev().Live()}
+	if !deleted {
+		d.item = itemOf(key, c.v)
+	}
+	if d.hasPrev {
+		d.prev = itemOf(key, c.v.Prev())
+	}
+	return loggedEvent{key, d.text(key, c.v.Mod), c.v.Mod}
 }
 
 func newChangeLog() *changeLog {
@@ -47,31 +64,28 @@ func (l *changeLog) apply(t require.TestingT, index uint64, e *trivetpb.Entry) {
 	require.NoError(t, err)
 	changes := l.s.state.history.changes.after(l.last)
 	for i := range changes.n {
-		l.events = append(l.events, newEvent(changes.at(i)))
+		l.events = append(l.events, logEvent(changes.at(i)))
 	}
 	l.last = l.s.Revision()
 }
 
 // next returns the text of the first frame for the range after the revision; "" if there is none up
 // to the revision last.
-func (l *changeLog) next(g *watchGroup, after, last uint64) (text string, revision uint64) {
-	i := sort.Search(len(l.events), func(i int) bool { return l.events[i].revision() > after })
-	var f *Frame
+func (l *changeLog) next(keys *trivetpb.KeyRange, after, last uint64) (text string, revision uint64) {
+	start, end := string(keys.GetStart()), string(keys.GetEnd())
+	i := sort.Search(len(l.events), func(i int) bool { return l.events[i].revision > after })
 	for _, e := range l.events[i:] {
-		if e.revision() > last || (f != nil && f.Revision != e.revision()) {
+		if e.revision > last {
 			break
 		}
-		if g.holds(e.Key) {
-			if f == nil {
-				f = newFrame(e.revision())
-			}
-			f.add(e)
+		if e.key >= start && (end == "" || e.key < end) {
+			text, last = text+e.text, e.revision
 		}
 	}
-	if f == nil {
+	if text == "" {
 		return "", last
 	}
-	return frameText(f), f.Revision
+	return fmt.Sprint(last) + text, last
 }
 
 // watchMachine runs random entries through a log, a leading store, and a store with watchers that
@@ -89,6 +103,7 @@ type watchMachine struct {
 
 type heldWatcher struct {
 	*Watcher
+	keys *trivetpb.KeyRange
 	at   uint64 // everything up to this revision was returned
 	over bool
 }
@@ -106,9 +121,9 @@ func TestWatchersMatchChangeLog(t *testing.T) {
 			require.Zero(t, m.s.Watchers())
 		}()
 		// Small limits, so that rare paths are taken.
-		m.s.watches.ring.maxFrames = rapid.SampledFrom([]int{1, 3, 8, 1000}).Draw(t, "frames")
-		m.s.watches.readChanges = rapid.SampledFrom([]int{1, 2, 5, 1000}).Draw(t, "read")
-		m.s.watches.maxSeparateEvents = rapid.SampledFrom([]int{-1000, 0, maxSeparateEvents}).Draw(t, "apart")
+		m.s.watches.Limits.RingFrames = rapid.SampledFrom([]int{1, 3, 8, 1000}).Draw(t, "frames")
+		m.s.watches.Limits.ReadChanges = rapid.SampledFrom([]int{1, 2, 5, 1000}).Draw(t, "read")
+		m.s.watches.Limits.SeparateEvents = rapid.SampledFrom([]int{-1000, 0, m.s.watches.Limits.SeparateEvents}).Draw(t, "apart")
 		t.Repeat(map[string]func(*rapid.T){
 			"apply":   m.apply,
 			"apply2":  m.apply,
@@ -204,7 +219,7 @@ func (m *watchMachine) open(t *rapid.T) {
 		require.Equal(t, trivetpb.Code_COMPACTED, err.(*trivetpb.Problem).Code)
 	default:
 		require.NoError(t, err)
-		m.watchers = append(m.watchers, &heldWatcher{Watcher: w, at: from - 1})
+		m.watchers = append(m.watchers, &heldWatcher{Watcher: w, keys: keys, at: from - 1})
 	}
 }
 
@@ -229,7 +244,7 @@ func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, limit int) {
 	for range limit {
 		ready := isReady(w.Watcher)
 		f, err := w.Next()
-		want, revision := m.log.next(w.group, w.at, m.s.Revision())
+		want, revision := m.log.next(w.keys, w.at, m.s.Revision())
 		switch {
 		case err != nil:
 			p := err.(*trivetpb.Problem)
@@ -260,14 +275,14 @@ func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, limit int) {
 // COMPACTED and restarts.
 func TestWatchersMatchTheChangeLogDuringConcurrentWrites(t *testing.T) {
 	log, s := newChangeLog(), New()
-	s.watches.ring.maxFrames = 40
-	s.watches.readChanges = 16
-	s.watches.maxSeparateEvents = -1000 // all revisions are handled as if they were large
+	s.watches.Limits.RingFrames = 40
+	s.watches.Limits.ReadChanges = 16
+	s.watches.Limits.SeparateEvents = -1000 // all revisions are handled as if they were large
 	keepRevisions(t, s, 100)
 	log.s.Advance(s.Index())
 	const keys = 12
 	type record struct {
-		g    *watchGroup
+		keys *trivetpb.KeyRange
 		from uint64 // the first revision
 		got  []string
 		at   uint64
@@ -291,7 +306,7 @@ func TestWatchersMatchTheChangeLogDuringConcurrentWrites(t *testing.T) {
 				if from == 0 {
 					from = w.Opened() + 1
 				}
-				r := &record{g: w.group, from: from, at: from - 1}
+				r := &record{keys: ranges[i%len(ranges)], from: from, at: from - 1}
 				mu.Lock()
 				records = append(records, r)
 				mu.Unlock()
@@ -351,13 +366,13 @@ func TestWatchersMatchTheChangeLogDuringConcurrentWrites(t *testing.T) {
 	close(done)
 	wg.Wait()
 	require.Zero(t, s.Watchers())
-	requireNoWatches(t, s)
+	require.True(t, s.watches.Empty())
 	frames, ends := 0, 0
 	for _, r := range records {
 		at := r.from - 1
 		for _, got := range r.got {
 			var want string
-			want, at = log.next(r.g, at, s.Revision())
+			want, at = log.next(r.keys, at, s.Revision())
 			require.Equal(t, want, got)
 			frames++
 		}
@@ -366,7 +381,7 @@ func TestWatchersMatchTheChangeLogDuringConcurrentWrites(t *testing.T) {
 			continue
 		}
 		require.Equal(t, s.Revision(), r.at)
-		want, _ := log.next(r.g, at, s.Revision())
+		want, _ := log.next(r.keys, at, s.Revision())
 		require.Empty(t, want)
 	}
 	t.Logf("%d frames, %d watchers were too late", frames, ends)

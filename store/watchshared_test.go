@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,6 +11,7 @@ import (
 
 func TestWatchersThatCatchUpShareTheEventsOfALargeRevision(t *testing.T) {
 	s := New()
+	readChanges := s.watches.Limits.ReadChanges
 	for i := range 2 * readChanges {
 		mustApply(t, s, putText(fmt.Sprintf("k%04d", i), ""))
 	}
@@ -26,25 +26,4 @@ func TestWatchersThatCatchUpShareTheEventsOfALargeRevision(t *testing.T) {
 	require.Same(t, &all.Events[0], &frameOf("").Events[0])
 	require.Same(t, &all.Events[1000], &frameOf("k1").Events[0])
 	require.Nil(t, frameOf("other"))
-}
-
-func TestWatcherWaitsForACatchUpSlotWithoutBlockingWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := New()
-		mustApply(t, s, putText("k", ""))
-		w := mustWatch(t, s, nil, 2)
-		for range cap(s.watches.catchingUp) {
-			s.watches.catchingUp <- struct{}{}
-		}
-		got := make(chan *Frame, 1)
-		go func() {
-			f, _ := w.Next()
-			got <- f
-		}()
-		synctest.Wait()
-		require.Empty(t, got)
-		mustApply(t, s, putText("k", ""))
-		<-s.watches.catchingUp
-		require.EqualValues(t, 2, (<-got).Revision)
-	})
 }

@@ -35,7 +35,8 @@ var layers = map[string]layer{
 	"keyindex": {dirs: []string{"store/internal/keyindex"}, uses: []string{"schema", "shared"}, never: impure},
 	// The shape of a treap is random, but no result depends on it.
 	"treaps": {dirs: []string{"store/internal/datetree", "store/internal/agetree"}, uses: []string{"keyindex"}, never: []string{"net", "os", "time"}},
-	"store":  {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "keyindex", "treaps"}, never: impure},
+	"watch":  {dirs: []string{"store/internal/watch"}, uses: []string{"schema", "shared", "keyindex"}, never: impure},
+	"store":  {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "keyindex", "treaps", "watch"}, never: impure},
 	"client": {dirs: []string{"client"}, uses: []string{"schema", "jsondoc", "shared"}, never: server},
 
 	// Storage, transport and batching know nothing of the state machine.

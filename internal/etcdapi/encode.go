@@ -125,7 +125,7 @@ func eventSize(e *store.Event, prev bool) int {
 
 // appendEvent appends an event as a field of a WatchResponse.
 func appendEvent(b []byte, e *store.Event, prev bool) []byte {
-	item := e.Item()
+	item := store.Item(e.Item())
 	deleted := uint64(0)
 	if e.Deleted() {
 		deleted, item.Value = eventDelete, nil

@@ -86,7 +86,7 @@ func beginFrame(b []byte, kind trivetpb.WatchFrame_Type, revision uint64, rest i
 }
 
 func sizeEvent(e *store.Event, prev bool) int {
-	it := e.Item()
+	it := store.Item(e.Item())
 	n := protoout.SizeLen(sizeItem(&it, false))
 	if e.Deleted() {
 		n += 2
@@ -96,7 +96,7 @@ func sizeEvent(e *store.Event, prev bool) int {
 	}
 	if prev {
 		if before, ok := e.Prev(); ok {
-			n += protoout.SizeLen(sizeItem(&before, false))
+			n += protoout.SizeLen(sizeItem((*store.Item)(&before), false))
 		}
 	}
 	return n
@@ -114,7 +114,7 @@ func appendProtoChange(b []byte, frame *store.Frame, prev bool, out Spiller) []b
 			b = out.Spill(b)
 		}
 		e := &frame.Events[i]
-		it := e.Item()
+		it := store.Item(e.Item())
 		b = streamItemField(protoout.Len(b, frameEvents, sizeEvent(e, prev)), eventItem, &it, out)
 		if e.Deleted() {
 			b = protoout.Uint(b, eventDeleted, 1)
@@ -124,7 +124,7 @@ func appendProtoChange(b []byte, frame *store.Frame, prev bool, out Spiller) []b
 		}
 		if prev {
 			if before, ok := e.Prev(); ok {
-				b = streamItemField(b, eventPrev, &before, out)
+				b = streamItemField(b, eventPrev, (*store.Item)(&before), out)
 			}
 		}
 		b = protoout.Bool(b, eventEvicted, e.Evicted())

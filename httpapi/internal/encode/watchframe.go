@@ -205,7 +205,7 @@ func (f WatchForm) appendChange(b []byte, frame *store.Frame, out Spiller) []byt
 }
 
 func appendEvent(b []byte, e *store.Event, prev bool, form ValueForm, out Spiller) []byte {
-	it := e.Item()
+	it := store.Item(e.Item())
 	if e.Deleted() {
 		b = streamKey(append(b, `{"type":"delete",`...), it.Key)
 		b = AppendNumber(b, `,"mod_revision":`, it.ModRevision)
@@ -223,7 +223,7 @@ func appendEvent(b []byte, e *store.Event, prev bool, form ValueForm, out Spille
 	}
 	if prev {
 		if it, ok := e.Prev(); ok {
-			b = append(streamItemFields(append(b, `,"prev":{`...), &it, form, out), '}')
+			b = append(streamItemFields(append(b, `,"prev":{`...), (*store.Item)(&it), form, out), '}')
 		}
 	}
 	return append(b, '}')

@@ -1,4 +1,4 @@
-package store
+package watch
 
 import (
 	"cmp"
@@ -24,7 +24,7 @@ const (
 // publishLarge builds the frames of the revision whose changes start at first, replacing any pending ones, and
 // returns the index of the next revision's first change. Each range's subset is found by binary search. Range
 // deletes and lease expiry produce changes in key order, and so need no sorting.
-func (h *watches) publishLarge(changes *changeList, first int) (next int) {
+func (h *Hub) publishLarge(changes Changes, first int) (next int) {
 	for i, g := range h.touched {
 		g.pending, h.touched[i] = nil, nil
 	}
@@ -36,15 +36,15 @@ func (h *watches) publishLarge(changes *changeList, first int) (next int) {
 		byKey = slices.SortedFunc(slices.Values(byKey), compareKeys)
 	}
 	var parts int64
-	btreeOf(&h.groups).Scan(func(_ string, g *watchGroup) bool {
+	for _, g := range h.groups {
 		if n := int64(len(g.partOf(byKey))); n > 0 {
 			g.pending = all.frameFor(g)
 			g.pending.bytes = n
 			parts += n
 			h.touched = append(h.touched, g)
 		}
-		return true
-	})
+	}
+	slices.SortFunc(h.touched, (*group).compare) // the ring must not evict in the random order of a map
 	for _, g := range h.touched {
 		// The frames share the list's size in proportion to their events, plus a fixed overhead each.
 		g.pending.bytes = eventBytes + int64(float64(all.bytes)*float64(g.pending.bytes)/float64(parts))
@@ -60,22 +60,22 @@ type revisionEvents struct {
 
 	// picked caches the events in each group's range. It is used only if the list is not sorted.
 	mu     sync.Mutex
-	picked map[*watchGroup][]Event
+	picked map[*group][]Event
 }
 
 func compareKeys(a, b Event) int { return cmp.Compare(a.Key, b.Key) }
 
 // eventsOf returns the list of the revision whose changes begin at first. The caller must hold h.mu, and
 // the store's lock as newEvent requires.
-func (h *watches) eventsOf(changes *changeList, first int) *revisionEvents {
-	revision := changes.at(first).v.Mod
+func (h *Hub) eventsOf(changes Changes, first int) *revisionEvents {
+	revision := changes.At(first).Version.Mod
 	if all := h.large[revision].Value(); all != nil {
 		return all
 	}
-	n := sort.Search(changes.n-first, func(i int) bool { return changes.at(first+i).v.Mod > revision })
+	n := sort.Search(changes.Len()-first, func(i int) bool { return changes.At(first+i).Version.Mod > revision })
 	all := &revisionEvents{events: make([]Event, n)}
 	for i := range all.events {
-		all.events[i] = newEvent(changes.at(first + i))
+		all.events[i] = newEvent(changes.At(first + i))
 		all.bytes += all.events[i].bytes()
 	}
 	all.sorted = slices.IsSortedFunc(all.events, compareKeys)
@@ -85,12 +85,12 @@ func (h *watches) eventsOf(changes *changeList, first int) *revisionEvents {
 }
 
 // frameFor returns a group's frame, which has no events until withEvents is called.
-func (all *revisionEvents) frameFor(g *watchGroup) *Frame {
+func (all *revisionEvents) frameFor(g *group) *Frame {
 	return &Frame{Revision: all.events[0].revision(), late: &lateEvents{of: all, group: g}}
 }
 
 // in returns the events in a group's range.
-func (all *revisionEvents) in(g *watchGroup) []Event {
+func (all *revisionEvents) in(g *group) []Event {
 	if all.sorted {
 		return g.partOf(all.events)
 	}
@@ -110,14 +110,14 @@ func (all *revisionEvents) in(g *watchGroup) []Event {
 		}
 	}
 	if all.picked == nil {
-		all.picked = map[*watchGroup][]Event{}
+		all.picked = map[*group][]Event{}
 	}
 	all.picked[g] = events
 	return events
 }
 
 // partOf returns the events of byKey that are in the group's range. byKey must be sorted by key.
-func (g *watchGroup) partOf(byKey []Event) []Event {
+func (g *group) partOf(byKey []Event) []Event {
 	rank := func(key string) int {
 		return sort.Search(len(byKey), func(i int) bool { return byKey[i].Key >= key })
 	}
@@ -133,7 +133,7 @@ func (g *watchGroup) partOf(byKey []Event) []Event {
 type lateEvents struct {
 	once  sync.Once
 	of    *revisionEvents
-	group *watchGroup
+	group *group
 }
 
 // withEvents returns f, after selecting its events if it belongs to a large revision.

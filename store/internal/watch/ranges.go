@@ -1,4 +1,4 @@
-package store
+package watch
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 type rangeTree struct{ root *rangeNode }
 
 type rangeNode struct {
-	group       *watchGroup
+	group       *group
 	priority    uint64
 	left, right *rangeNode
 	// reach is the maximum end in the subtree. unbounded is set if any of its ranges has no end.
@@ -23,7 +23,7 @@ type rangeNode struct {
 var rangeSeed = maphash.MakeSeed()
 
 // find appends the groups in the subtree whose range contains the key.
-func (n *rangeNode) find(key string, to []*watchGroup) []*watchGroup {
+func (n *rangeNode) find(key string, to []*group) []*group {
 	for n != nil && (n.unbounded || key < n.reach) {
 		to = n.left.find(key, to)
 		if key < n.group.start {
@@ -37,14 +37,14 @@ func (n *rangeNode) find(key string, to []*watchGroup) []*watchGroup {
 	return to
 }
 
-func (t *rangeTree) add(g *watchGroup) {
+func (t *rangeTree) add(g *group) {
 	t.root = t.root.add(&rangeNode{group: g, priority: maphash.String(rangeSeed, g.id)})
 }
 
-func (t *rangeTree) remove(g *watchGroup) { t.root = t.root.remove(g) }
+func (t *rangeTree) remove(g *group) { t.root = t.root.remove(g) }
 
 // compare orders groups by start, then by end.
-func (g *watchGroup) compare(other *watchGroup) int {
+func (g *group) compare(other *group) int {
 	return cmp.Or(cmp.Compare(g.start, other.start), cmp.Compare(g.end, other.end))
 }
 
@@ -64,7 +64,7 @@ func (n *rangeNode) add(added *rangeNode) *rangeNode {
 }
 
 // split splits the tree into the groups before g and those after it.
-func (n *rangeNode) split(g *watchGroup) (before, after *rangeNode) {
+func (n *rangeNode) split(g *group) (before, after *rangeNode) {
 	if n == nil {
 		return nil, nil
 	}
@@ -76,7 +76,7 @@ func (n *rangeNode) split(g *watchGroup) (before, after *rangeNode) {
 	return before, n.extend()
 }
 
-func (n *rangeNode) remove(g *watchGroup) *rangeNode {
+func (n *rangeNode) remove(g *group) *rangeNode {
 	switch {
 	case n.group == g:
 		return n.left.merge(n.right)

@@ -1,6 +1,7 @@
-package store
+package watch
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -8,11 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"trivet/internal/prefix"
 	"trivet/internal/trivetpb"
 )
 
-func newTestGroup(keys *trivetpb.KeyRange) *watchGroup {
-	return &watchGroup{id: groupID(keys), start: string(keys.Start), end: string(keys.End)}
+func newTestGroup(keys *trivetpb.KeyRange) *group {
+	return &group{id: groupID(keys), start: string(keys.Start), end: string(keys.End)}
 }
 
 // keyAlone returns the range of a single key.
@@ -20,13 +22,17 @@ func keyAlone(key string) *trivetpb.KeyRange {
 	return &trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}
 }
 
+func prefixRange(p string) *trivetpb.KeyRange {
+	return &trivetpb.KeyRange{Start: []byte(p), End: prefix.End(p)}
+}
+
 // The index finds exactly the groups whose range has the key, whatever was added and removed
 // before, and keeps nothing of removed groups.
 func TestWatchIndexFindsRangesContainingKey(t *testing.T) {
 	key := rapid.StringOfN(rapid.SampledFrom([]rune("ab\x00\u00ff")), 0, 5, -1)
 	rapid.Check(t, func(t *rapid.T) {
-		var x watchIndex
-		var groups []*watchGroup
+		var x index
+		var groups []*group
 		t.Repeat(map[string]func(*rapid.T){
 			"add": func(t *rapid.T) {
 				var keys *trivetpb.KeyRange
@@ -34,14 +40,14 @@ func TestWatchIndexFindsRangesContainingKey(t *testing.T) {
 				case "key":
 					keys = keyAlone(key.Draw(t, "key"))
 				case "prefix":
-					keys = PrefixRange([]byte(key.Draw(t, "prefix")))
+					keys = prefixRange(key.Draw(t, "prefix"))
 				case "high":
-					keys = PrefixRange([]byte(strings.Repeat("\xff", rapid.IntRange(0, 3).Draw(t, "n"))))
+					keys = prefixRange(strings.Repeat("\xff", rapid.IntRange(0, 3).Draw(t, "n")))
 				default:
 					keys = &trivetpb.KeyRange{Start: []byte(key.Draw(t, "start")), End: []byte(key.Draw(t, "end"))}
 				}
 				g := newTestGroup(keys)
-				if !slices.ContainsFunc(groups, func(o *watchGroup) bool { return o.id == g.id }) {
+				if !slices.ContainsFunc(groups, func(o *group) bool { return o.id == g.id }) {
 					x.add(g)
 					groups = append(groups, g)
 				}
@@ -76,17 +82,17 @@ func TestWatchIndexFindsRangesContainingKey(t *testing.T) {
 		for _, g := range groups {
 			x.remove(g)
 		}
-		require.Equal(t, watchIndex{root: watchNode{nodes: x.root.nodes}}, x)
+		require.Equal(t, index{root: radixNode{nodes: x.root.nodes}}, x)
 		require.Empty(t, x.root.nodes)
 	})
 }
 
 // requireIndexSound checks what must hold for both trees.
-func requireIndexSound(t require.TestingT, x *watchIndex, groups int) {
+func requireIndexSound(t require.TestingT, x *index, groups int) {
 	count := 0
-	var walk func(n *watchNode, root bool)
-	walk = func(n *watchNode, root bool) {
-		for _, g := range []*watchGroup{n.key, n.prefix} {
+	var walk func(n *radixNode, root bool)
+	walk = func(n *radixNode, root bool) {
+		for _, g := range []*group{n.key, n.prefix} {
 			if g != nil {
 				count++
 			}
@@ -100,7 +106,7 @@ func requireIndexSound(t require.TestingT, x *watchIndex, groups int) {
 		}
 	}
 	walk(&x.root, true)
-	var last *watchGroup
+	var last *group
 	var down func(n *rangeNode)
 	down = func(n *rangeNode) {
 		if n == nil {
@@ -124,19 +130,25 @@ func requireIndexSound(t require.TestingT, x *watchIndex, groups int) {
 
 // Watches of other keys add no cost to a lookup, and watches of ranges a logarithmic one.
 func BenchmarkWatchIndexFind(b *testing.B) {
+	benchKeys := make([]string, 20_003)
+	for i := range benchKeys {
+		benchKeys[i] = fmt.Sprintf("bench/key/%022d", i)
+	}
 	for name, keys := range map[string]func(i int) *trivetpb.KeyRange{
-		"keys":   func(i int) *trivetpb.KeyRange { return keyAlone(string(benchKey(i))) },
-		"ranges": func(i int) *trivetpb.KeyRange { return &trivetpb.KeyRange{Start: benchKey(i), End: benchKey(i + 3)} },
+		"keys": func(i int) *trivetpb.KeyRange { return keyAlone(benchKeys[i]) },
+		"ranges": func(i int) *trivetpb.KeyRange {
+			return &trivetpb.KeyRange{Start: []byte(benchKeys[i]), End: []byte(benchKeys[i+3])}
+		},
 	} {
 		b.Run(name, func(b *testing.B) {
-			var x watchIndex
+			var x index
 			for i := range 10_000 {
 				x.add(newTestGroup(keys(2 * i)))
 			}
-			var found []*watchGroup
+			var found []*group
 			i := 0
 			for b.Loop() {
-				found = x.find(keyString(benchKey(i%20_000)), found[:0])
+				found = x.find(benchKeys[i%20_000], found[:0])
 				i += 7919
 			}
 		})

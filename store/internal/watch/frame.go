@@ -1,4 +1,4 @@
-package store
+package watch
 
 import (
 	"math"
@@ -17,10 +17,10 @@ type Event struct {
 	prev *keyindex.Version
 }
 
-// newEvent returns the event of a change. It reads v.Prev, so it must not race with cut. The caller must either
+// newEvent returns the event of a change. It reads v.Prev, so it must not race with compaction. The caller must either
 // be the writer, before the change is compacted, or hold the store's lock and have checked that the change is
 // newer than the compact revision. Events never follow the previous version's own Prev.
-func newEvent(c change) Event { return Event{Key: c.chain.Key(), v: c.v, prev: c.v.Prev()} }
+func newEvent(c Change) Event { return Event{Key: c.Chain.Key(), v: c.Version, prev: c.Version.Prev()} }
 
 // Deleted reports whether the change is a deletion rather than a write.
 func (e *Event) Deleted() bool { return !e.v.Live() }
@@ -36,19 +36,19 @@ func (e *Event) revision() uint64 { return e.v.Mod }
 
 // Item returns the item after the change. For a deletion, only Key and ModRevision are set. The value must not
 // be modified.
-func (e *Event) Item() Item {
+func (e *Event) Item() keyindex.Item {
 	if e.Deleted() {
-		return Item{Key: e.Key, Value: []byte{}, ModRevision: e.v.Mod}
+		return keyindex.Item{Key: e.Key, Value: []byte{}, ModRevision: e.v.Mod}
 	}
-	return itemOf(e.Key, e.v)
+	return keyindex.ItemOf(e.Key, e.v)
 }
 
 // Prev returns the item before the change, and whether there was one.
-func (e *Event) Prev() (Item, bool) {
+func (e *Event) Prev() (keyindex.Item, bool) {
 	if !e.prev.Live() {
-		return Item{}, false
+		return keyindex.Item{}, false
 	}
-	return itemOf(e.Key, e.prev), true
+	return keyindex.ItemOf(e.Key, e.prev), true
 }
 
 // eventBytes is an upper bound on an event's overhead, including its share of a frame, a link and the ring.
@@ -79,7 +79,7 @@ type Frame struct {
 	Events []Event
 
 	one   [1]Event    // backs Events in the common case of one event
-	late  *lateEvents // nil except in frames of large revisions: watchlarge.go
+	late  *lateEvents // nil except in frames of large revisions: large.go
 	after *link
 	bytes int64 // the total size of the events
 
@@ -132,7 +132,7 @@ const maxSmallFrameBytes = 64 << 10
 // Small reports whether the frame is shared, and small enough to be encoded without reserving memory. It is
 // false for every frame while the frames and their encodings exceed twice the ring's limit.
 func (f *Frame) Small() bool {
-	return f.shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
+	return f.shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.limits.RingBytes
 }
 
 // link connects two frames of a group. A watcher holds only the link after the last frame that it returned.

@@ -1,4 +1,4 @@
-package store
+package watch
 
 import (
 	"encoding/binary"
@@ -8,32 +8,46 @@ import (
 	"weak"
 
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/keyindex"
 )
 
-// watches is the registry of watchers, grouped by range, with the frames of the latest changes.
-//
-// # From a change to a frame
-//
-// The writer calls publish under the store's write lock, before compaction clears any Prev, and before the new
-// revisions are visible. For each change, it finds the groups whose range contains the key (watchindex.go), and
-// links one frame per revision to each. Large revisions take another path (watchlarge.go). Watchers are woken
-// only after the lock is released. Therefore:
-//
-//   - A frame never contains an uncommitted or undone change, because failed commands are undone before
-//     publish.
-//   - A reader that sees revision R finds all frames up to R linked. A watcher that loads the revision and then
-//     finds no next frame has returned everything up to that revision. Through relies on this.
-//
-// The writer never waits for a slow watcher. It takes mu, which watchers hold only while they open or close, or
-// while they also hold the store's read lock. It also takes each group's mu, which is held for a few
-// instructions.
-//
-// # From a frame to a watcher
-//
-// A watcher is only a position: a link in its group's chain of frames while it keeps up, and otherwise a
-// revision. If its next frames are dropped from the chain, it reads the history (watchread.go) until it has
-// caught up.
-type watches struct {
+// History is the store's retained changes. It is valid only while the store's lock is held.
+type History struct {
+	// Changes has all changes after CompactRevision, up to Revision.
+	Revision, CompactRevision uint64
+	Changes                   Changes
+}
+
+// Changes is a list of changes, in the order of their revisions.
+type Changes interface {
+	Len() int
+	At(i int) Change
+}
+
+// Change is one version of a key.
+type Change struct {
+	Chain   *keyindex.Chain
+	Version *keyindex.Version
+}
+
+// Limits bound the memory and work of a Hub. NewHub sets the defaults, which are described with the code that
+// they limit.
+type Limits struct {
+	RingFrames     int
+	RingBytes      int64
+	ReadChanges    int
+	SeparateEvents int
+}
+
+// Hub is the registry of watchers, grouped by range, with the frames of the latest changes.
+type Hub struct {
+	// Limits may be changed until the first watcher is opened.
+	Limits Limits
+
+	// revision and readHistory are the arguments of NewHub.
+	revision    *atomic.Uint64
+	readHistory func(read func(History) error) error
+
 	// present counts the groups. The writer reads it without mu, once per entry, which is safe because watchers
 	// are opened under the store's lock.
 	present atomic.Int64
@@ -44,32 +58,37 @@ type watches struct {
 	catchingUp chan struct{}
 
 	mu sync.Mutex
-	// groups is sorted by groupID. index finds the same groups by key.
-	groups sortedMap[string, *watchGroup]
-	index  watchIndex
+	// groups has the groups by groupID. index finds the same groups by key.
+	groups map[string]*group
+	index  index
 	ring   frameRing
 	// large has the events of large revisions, for as long as any frame refers to them.
 	large map[uint64]weak.Pointer[revisionEvents]
-	// readChanges and maxSeparateEvents equal the constants of the same names, except in tests.
-	readChanges, maxSeparateEvents int
 	// published is the last revision whose frames were linked. It is maintained only while there are groups.
 	published uint64
 	// touched lists the groups with a pending frame. found is scratch space.
-	touched []*watchGroup
-	found   []*watchGroup
+	touched []*group
+	found   []*group
 
-	// woken lists the channels that wake will close, and toNotify the callbacks that it will run. The writer
+	// woken lists the channels that Wake will close, and toNotify the callbacks that it will run. The writer
 	// owns both.
 	woken    []chan struct{}
 	toNotify [][]sleeper
 }
 
-func newWatches() watches {
-	return watches{
+// NewHub returns a Hub for a store. revision is the store's current revision, which the writer raises only after
+// Publish. readHistory must call read under the store's read lock, or return an error if the store has no state.
+func NewHub(revision *atomic.Uint64, readHistory func(read func(History) error) error) *Hub {
+	h := &Hub{
+		Limits:      Limits{RingFrames: ringFrames, RingBytes: RingBytes, ReadChanges: readChanges, SeparateEvents: maxSeparateEvents},
+		revision:    revision,
+		readHistory: readHistory,
 		catchingUp:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		groups:      map[string]*group{},
 		large:       map[uint64]weak.Pointer[revisionEvents]{},
-		readChanges: readChanges, maxSeparateEvents: maxSeparateEvents, ring: frameRing{maxFrames: ringFrames, maxBytes: ringBytes},
 	}
+	h.ring.limits = &h.Limits
+	return h
 }
 
 // groupID encodes a range as a unique string.
@@ -79,18 +98,18 @@ func groupID(keys *trivetpb.KeyRange) string {
 	return string(append(b, keys.GetEnd()...))
 }
 
-// watchGroup is shared by all watchers of one range.
-type watchGroup struct {
+// group is shared by all watchers of one range.
+type group struct {
 	id         string
 	start, end string       // an empty end means no bound
-	members    atomic.Int32 // changed only under watches.mu
+	members    atomic.Int32 // changed only under Hub.mu
 
 	// The chain of frames runs from oldest to tail, where the next frame will be linked, and has all frames
-	// newer than revision gone. The writer modifies these fields under the store's lock and watches.mu, and
+	// newer than revision gone. The writer modifies these fields under the store's lock and Hub.mu, and
 	// reading them requires the store's read lock. Watchers follow the links themselves without a lock.
 	oldest, tail *link
 	gone         uint64
-	pending      *Frame // the frame that publish is building
+	pending      *Frame // the frame that Publish is building
 
 	// mu guards the waiters for the next frame: ready, which is nil without waiters, and sleepers.
 	mu       sync.Mutex
@@ -105,7 +124,7 @@ type sleeper struct {
 }
 
 // forget removes a watcher from the sleepers, if it is among them.
-func (g *watchGroup) forget(w *Watcher) {
+func (g *group) forget(w *Watcher) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	last := len(g.sleepers) - 1
@@ -118,25 +137,25 @@ func (g *watchGroup) forget(w *Watcher) {
 }
 
 // holds reports whether the key is in the group's range.
-func (g *watchGroup) holds(key string) bool {
+func (g *group) holds(key string) bool {
 	return key >= g.start && (g.end == "" || key < g.end)
 }
 
 // join adds a watcher to the range's group, and creates the group if needed. The caller must hold the store's
 // lock, at least for reading, and pass the current revision.
-func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
+func (h *Hub) join(keys *trivetpb.KeyRange, revision uint64) *group {
 	id := groupID(keys)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	g, ok := btreeOf(&h.groups).Get(id)
+	g, ok := h.groups[id]
 	if !ok {
 		at := new(link)
-		g = &watchGroup{
+		g = &group{
 			id:    id,
 			start: string(keys.GetStart()), end: string(keys.GetEnd()),
 			oldest: at, tail: at, gone: revision,
 		}
-		btreeOf(&h.groups).Set(id, g)
+		h.groups[id] = g
 		h.index.add(g)
 		if h.present.Add(1) == 1 {
 			h.published = revision
@@ -148,7 +167,7 @@ func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
 }
 
 // leave removes a watcher from its group.
-func (h *watches) leave(g *watchGroup) {
+func (h *Hub) leave(g *group) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.watchers.Add(-1)
@@ -156,31 +175,31 @@ func (h *watches) leave(g *watchGroup) {
 		return
 	}
 	h.found = nil // its backing array may still point to the group
-	btreeOf(&h.groups).Delete(g.id)
+	delete(h.groups, g.id)
 	h.index.remove(g)
 	if h.present.Add(-1) == 0 {
-		h.ring.clear() // publish, which evicts old frames, does nothing without groups
+		h.ring.clear() // Publish, which evicts old frames, does nothing without groups
 	}
 }
 
-// publish builds and links the frames of all changes since the last call.
-func (h *watches) publish(st *state) {
+// Publish builds and links the frames of all changes since the last call. The caller must hold the write lock.
+func (h *Hub) Publish(history History) {
 	if h.present.Load() == 0 {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	changes := &st.history.changes
-	i := changes.n
-	for i > 0 && changes.at(i-1).v.Mod > h.published {
+	changes := history.Changes
+	i := changes.Len()
+	for i > 0 && changes.At(i-1).Version.Mod > h.published {
 		i--
 	}
-	for i < changes.n {
-		revision, first, events := changes.at(i).v.Mod, i, 0
-		for ; i < changes.n && changes.at(i).v.Mod == revision; i++ {
-			c := changes.at(i)
-			h.found = h.index.find(c.chain.Key(), h.found[:0])
-			if events += len(h.found); events > h.maxSeparateEvents+int(h.present.Load())*groupEvents {
+	for i < changes.Len() {
+		revision, first, events := changes.At(i).Version.Mod, i, 0
+		for ; i < changes.Len() && changes.At(i).Version.Mod == revision; i++ {
+			c := changes.At(i)
+			h.found = h.index.find(c.Chain.Key(), h.found[:0])
+			if events += len(h.found); events > h.Limits.SeparateEvents+int(h.present.Load())*groupEvents {
 				i = h.publishLarge(changes, first)
 				break
 			}
@@ -195,11 +214,11 @@ func (h *watches) publish(st *state) {
 		h.link()
 		h.published = revision
 	}
-	h.published = st.revision
+	h.published = history.Revision
 }
 
 // link appends the pending frames to their groups' chains.
-func (h *watches) link() {
+func (h *Hub) link() {
 	for i, g := range h.touched {
 		f := g.pending
 		f.after, f.ring = new(link), &h.ring
@@ -213,8 +232,8 @@ func (h *watches) link() {
 	h.touched = h.touched[:0]
 }
 
-// queueWake moves the group's waiters to the lists that wake processes.
-func (h *watches) queueWake(g *watchGroup) {
+// queueWake moves the group's waiters to the lists that Wake processes.
+func (h *Hub) queueWake(g *group) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.ready != nil {
@@ -227,9 +246,9 @@ func (h *watches) queueWake(g *watchGroup) {
 	}
 }
 
-// wake wakes the queued waiters. The writer calls it after releasing the store's lock, because waking a hundred
+// Wake wakes the queued waiters. The writer calls it after releasing the store's lock, because waking a hundred
 // goroutines takes longer than applying many entries.
-func (h *watches) wake() {
+func (h *Hub) Wake() {
 	for i, ready := range h.woken {
 		close(ready)
 		h.woken[i] = nil
@@ -243,12 +262,11 @@ func (h *watches) wake() {
 	h.woken, h.toNotify = h.woken[:0], h.toNotify[:0]
 }
 
-// jump is called under the write lock when st replaces the state. It cuts every chain of frames, so each
+// Reset is called under the write lock when the state is replaced. It cuts every chain of frames, so each
 // watcher resumes from the new state's history, or fails if that does not reach back far enough. If the state
 // is replaced in the middle of an entry, the changes of the entry's earlier commands were never published, and
 // watchers look for them in the new history too.
-func (h *watches) jump(st *state) {
-	st.watches = h
+func (h *Hub) Reset(history History) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.large)
@@ -256,22 +274,36 @@ func (h *watches) jump(st *state) {
 		return
 	}
 	h.ring.clear()
-	btreeOf(&h.groups).Scan(func(_ string, g *watchGroup) bool {
+	for _, g := range h.groups {
 		g.tail.lose(h.published + 1)
 		g.tail = new(link)
-		g.oldest, g.gone = g.tail, st.revision
+		g.oldest, g.gone = g.tail, history.Revision
 		h.queueWake(g)
-		return true
-	})
-	h.published = st.revision
+	}
+	h.published = history.Revision
 }
 
-// dropFrames frees the values that frames share with a dropped state. The caller must hold the write lock.
-func (h *watches) dropFrames() {
+// DropFrames frees the values that frames share with a dropped state. The caller must hold the write lock.
+func (h *Hub) DropFrames() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ring.clear()
 }
 
 // Watchers returns the number of open watchers.
-func (s *Store) Watchers() int { return int(s.watches.watchers.Load()) }
+func (h *Hub) Watchers() int { return int(h.watchers.Load()) }
+
+// Retained returns the number of recent frames that are kept, and their size. It is for tests.
+func (h *Hub) Retained() (frames int, bytes int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.ring.len(), h.ring.bytes.Load()
+}
+
+// Empty reports whether nothing is left of any watcher or frame. It is for tests.
+func (h *Hub) Empty() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.watchers.Load() == 0 && h.present.Load() == 0 && len(h.groups) == 0 &&
+		len(h.index.root.nodes) == 0 && h.index.ranges.root == nil && h.ring.len() == 0 && h.ring.bytes.Load() == 0
+}

@@ -1,8 +1,8 @@
-package store
+package watch
 
 import "sync/atomic"
 
-// ringFrames and ringBytes limit the recent frames kept for all groups together. A limit per group would not
+// ringFrames and RingBytes limit the recent frames kept for all groups together. A limit per group would not
 // bound memory: a megabyte for each of 10,000 groups is 10 GB. The ring covers the second or two by which a
 // connection, the scheduler or a burst may delay a watcher, at 10,000 changes a second. A slower watcher reads
 // the same events from the history, at a higher cost.
@@ -12,26 +12,24 @@ import "sync/atomic"
 // Frame.Small returns false while the total exceeds twice the limit.
 const (
 	ringFrames = 16 << 10
-	ringBytes  = 64 << 20
+	RingBytes  = 64 << 20
 )
 
 // frameRing evicts frames in FIFO order across all groups. The frames are in their groups' chains; the ring
 // records only which group loses its oldest frame next.
 type frameRing struct {
 	// owners is a queue of each frame's group, oldest first.
-	owners []*watchGroup
+	owners []*group
 	first  int // the head of the queue in owners
 	// bytes is the size of the frames' events and their encodings.
-	bytes atomic.Int64
-	// maxFrames and maxBytes are the limits, by default ringFrames and ringBytes.
-	maxFrames int
-	maxBytes  int64
+	bytes  atomic.Int64
+	limits *Limits
 }
 
 func (r *frameRing) len() int { return len(r.owners) - r.first }
 
 // push adds a group's newest frame, and evicts the oldest frames beyond the limits, but never the new one.
-func (r *frameRing) push(g *watchGroup, f *Frame) {
+func (r *frameRing) push(g *group, f *Frame) {
 	if r.first > 1024 && 2*r.first > len(r.owners) {
 		n := copy(r.owners, r.owners[r.first:])
 		clear(r.owners[n:])
@@ -39,7 +37,7 @@ func (r *frameRing) push(g *watchGroup, f *Frame) {
 	}
 	r.owners = append(r.owners, g)
 	r.bytes.Add(f.bytes)
-	for r.len() > r.maxFrames || (r.bytes.Load() > r.maxBytes && r.len() > 1) {
+	for r.len() > r.limits.RingFrames || (r.bytes.Load() > r.limits.RingBytes && r.len() > 1) {
 		r.pop()
 	}
 }
