@@ -100,7 +100,7 @@ func (c *Credentials) load(warnings io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if c.Show(certificate); certificate != nil {
+	if c.SetClientCertificate(certificate); certificate != nil {
 		c.TLS.GetClientCertificate = c.certificate.Follow(certificate)
 	}
 	if c.Token == "" && c.tokenFile != "" {
@@ -113,7 +113,7 @@ func (c *Credentials) load(warnings io.Writer) error {
 			c.reloaded = new(atomic.Pointer[string])
 			c.reloaded.Store(&token)
 		}
-		if warning := Exposure(c.tokenFile); warning != "" {
+		if warning := PermissionWarning(c.tokenFile); warning != "" {
 			fmt.Fprintln(warnings, "trivet:", warning)
 		}
 	}
@@ -136,8 +136,8 @@ func (c *Credentials) CurrentToken() string {
 	return *c.reloaded.Load()
 }
 
-// Show sets the client certificate. It does nothing if certificate is nil.
-func (c *Credentials) Show(certificate *tls.Certificate) {
+// SetClientCertificate sets the client certificate. It does nothing if certificate is nil.
+func (c *Credentials) SetClientCertificate(certificate *tls.Certificate) {
 	if certificate == nil {
 		return
 	}

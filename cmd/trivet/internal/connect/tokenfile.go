@@ -55,10 +55,10 @@ func rereadToken(path string) (token string, ok bool) {
 	return token, err == nil
 }
 
-// Exposure returns a warning if all local users can read a token file, judging by its mode and those of its
+// PermissionWarning returns a warning if all local users can read a token file, judging by its mode and those of its
 // ancestor directories. Otherwise it returns "". Such a file is not rejected, because container secrets are
 // often mounted world-readable.
-func Exposure(path string) string {
+func PermissionWarning(path string) string {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // Windows has no Unix permission bits
 		return ""
@@ -91,6 +91,6 @@ func KeepSecret(out io.Writer) {
 		return
 	}
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 && info.Mode()&0o004 != 0 {
-		_ = f.Chmod(0o600) // fails on another user's file; Exposure then warns when the token is used
+		_ = f.Chmod(0o600) // fails on another user's file; PermissionWarning then warns when the token is used
 	}
 }

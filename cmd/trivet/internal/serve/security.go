@@ -271,7 +271,7 @@ func (f *securityFlags) readJoinToken(log *slog.Logger) (joinAccess, error) {
 	if err != nil {
 		return joinAccess{}, fmt.Errorf("--join-token-file: %s: %w", f.joinTokenFile, err)
 	}
-	if warning := connect.Exposure(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // a used token is harmless
+	if warning := connect.PermissionWarning(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // a used token is harmless
 		log.Warn(warning)
 	}
 	return joinAccess{token: token, tls: func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
@@ -292,14 +292,14 @@ func (a joinAccess) endpoints(typed []string) ([]string, error) {
 
 // ask makes one attempt against one member, with the join credentials.
 func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
-	by := connect.Credentials{Token: a.token}
+	credentials := connect.Credentials{Token: a.token}
 	if u, err := url.Parse(endpoint); err == nil && a.tls != nil {
-		by.TLS = a.tls(u.Hostname())
+		credentials.TLS = a.tls(u.Hostname())
 	}
-	by.Show(a.certificate)
+	credentials.SetClientCertificate(a.certificate)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return connect.NewRawClient(by).SendOnce(ctx, endpoint, r, timeout)
+	return connect.NewRawClient(credentials).SendOnce(ctx, endpoint, r, timeout)
 }
 
 // fetchCerts creates a new member's certificate directory. It generates the keys locally, and has an existing
