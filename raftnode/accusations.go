@@ -165,7 +165,7 @@ func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 		return
 	}
 	n.port.Disconnect()
-	n.witness.saveSoon()
+	n.progressRecord.saveSoon()
 	n.spawn(func() { n.settleAccusation(a) })
 	n.log.Warn("pausing until a peer's evidence is confirmed or refuted", "peer", a.Member, "evidence", evidence)
 }
@@ -195,7 +195,7 @@ func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 		default:
 			return
 		}
-		n.witness.saveSoon()
+		n.progressRecord.saveSoon()
 		n.changed()
 		return
 	}

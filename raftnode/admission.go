@@ -77,10 +77,10 @@ var errPaused = errors.New("this member is paused")
 // (accusations.go), or has found a successor (successor.go).
 func (n *Node) refusesPeers() bool { return n.accusations.paused.Load() || n.successor.deciding() }
 
-// NeverAgain reports whether an error from Open or Node.Err is permanent, so that a restart cannot
+// IsPermanent reports whether an error from Open or Node.Err is permanent, so that a restart cannot
 // help: the member was removed, or its data directory is unknown to the cluster, an older copy, or
 // another member's, or a recovery has replaced its cluster. Other errors, such as a full disk, may be temporary.
-func NeverAgain(err error) bool {
+func IsPermanent(err error) bool {
 	foreign := (*datadir.ForeignError)(nil)
 	return errors.Is(err, ErrRemoved) || errors.Is(err, errRolledBack) || errors.Is(err, errDataDirRejected) || errors.Is(err, errClusterReplaced) ||
 		errors.As(err, &foreign)
@@ -97,8 +97,8 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply
 	h.ConfigIndex = n.confs.Claim()
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
 	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.Cluster)
-	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
-	h.Introductions, h.Starts = n.witness.introductions(), n.witness.starts
+	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.progressRecord.seen(id), n.progressRecord.terms()
+	h.Introductions, h.Starts = n.progressRecord.introductions(), n.progressRecord.starts
 	round := n.bootstrapper.currentRound()
 	return func(r *trivetpb.HelloReply) error { return n.handleHelloReply(id, round, r) }
 }
@@ -133,10 +133,10 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.9 or later", h.From, h.Level, n.cfg.ID, minPeerLevel)
 		return
 	}
-	witness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
-	r.Seen, r.Progress = n.witness.seen(h.From), n.progress()
-	r.Starts, r.Terms = n.witness.starts, n.witness.terms()
-	if err := n.checkProgress(h.From, h.Incarnation, h.Starts, evidence(witness, h.Seen)); err != nil {
+	isWitness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
+	r.Seen, r.Progress = n.progressRecord.seen(h.From), n.progress()
+	r.Starts, r.Terms = n.progressRecord.starts, n.progressRecord.terms()
+	if err := n.checkProgress(h.From, h.Incarnation, h.Starts, evidence(isWitness, h.Seen)); err != nil {
 		r.Refused = err.Error()
 		return
 	}
@@ -155,7 +155,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		r.Refused = fmt.Sprintf("%s was not a member of the cluster when %s joined it", h.From, n.cfg.ID)
 	case h.Forming:
 		n.respondToForming(k, h, r)
-	case witness:
+	case isWitness:
 		if err := n.checkHistory(k, h); err != nil {
 			r.Refused = err.Error()
 		}
@@ -177,8 +177,8 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 
 // evidence returns the progress that a peer has seen of this member, or nil if the peer does not count as a
 // witness (raftconf.Known.Witnesses).
-func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
-	if !witness {
+func evidence(isWitness bool, seen *trivetpb.Progress) *trivetpb.Progress {
+	if !isWitness {
 		return nil
 	}
 	return seen
@@ -196,8 +196,8 @@ func (n *Node) reportedRemoval(r *trivetpb.HelloReply) error {
 // An error closes the connection.
 func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply) error {
 	k := n.confs.Known()
-	witness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
-	if err := n.checkProgress(id, r.Incarnation, r.Starts, evidence(witness, r.Seen)); err != nil {
+	isWitness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
+	if err := n.checkProgress(id, r.Incarnation, r.Starts, evidence(isWitness, r.Seen)); err != nil {
 		return err
 	}
 	fail := n.fail
@@ -236,7 +236,7 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 		case listed && raftconf.IncarnationOf(s) == "" && r.JoinedAt > max(k.Index, 1):
 			return fmt.Errorf("%w: it joined at entry %d, and the configuration is from entry %d", errIncarnationTooNew, r.JoinedAt, k.Index)
 		}
-		n.witness.observe(id, r.Progress)
+		n.progressRecord.observe(id, r.Progress)
 	}
 	return nil
 }

@@ -115,9 +115,9 @@ func TestSimClonedMemberStopsWithoutStoppingTheOriginals(t *testing.T) {
 // forgetProgress leaves the members without evidence against any clone, as on a cluster that has been idle.
 func (s *sim) forgetProgress() {
 	for _, n := range s.up() {
-		n.witness.mu.Lock()
-		clear(n.witness.record.Peers)
-		n.witness.mu.Unlock()
+		n.progressRecord.mu.Lock()
+		clear(n.progressRecord.stored.Peers)
+		n.progressRecord.mu.Unlock()
 	}
 }
 

@@ -70,7 +70,7 @@ func (n *Node) cannotWrite() bool {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, patience)
 	defer cancel()
-	return n.loops.stuck.Load() || !n.failover.RaftResponds(ctx) || !n.witness.saveNow(ctx)
+	return n.loops.stuck.Load() || !n.failover.RaftResponds(ctx) || !n.progressRecord.saveNow(ctx)
 }
 
 // logStall logs a log write that has exceeded the disk timeout without stopping the member or, if ended is set,

@@ -42,7 +42,7 @@ func upgradeFalseLeader(t *testing.T, laterTerm bool) {
 		_, err := simGet(n, "k", 5*time.Second)
 		require.Error(s.t, err)
 		require.ErrorContains(s.t, n.Err(), "elected itself")
-		require.True(s.t, NeverAgain(n.Err()))
+		require.True(s.t, IsPermanent(n.Err()))
 		require.Nil(s.t, simPut(leader, "other", "v", time.Second))
 	})
 }

@@ -21,21 +21,21 @@ import (
 const maxTerms = 64
 
 // applying records the term of an entry before it is applied.
-func (w *witness) applying(l *raft.Log) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if terms := w.record.Terms; l.Term > lastTerm(terms) {
+func (record *progressRecord) applying(l *raft.Log) {
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	if terms := record.stored.Terms; l.Term > lastTerm(terms) {
 		// raft opens each term with a no-op that is never applied, so the previous entry has this term too.
 		first := &trivetpb.Progress{Term: l.Term, Index: max(l.Index-1, 1)}
-		w.record.Terms = append(slices.Clone(terms[max(0, len(terms)+1-maxTerms):]), first)
+		record.stored.Terms = append(slices.Clone(terms[max(0, len(terms)+1-maxTerms):]), first)
 	}
 }
 
 // terms returns the first index of each recently applied term. The slice is never modified.
-func (w *witness) terms() []*trivetpb.Progress {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.record.Terms
+func (record *progressRecord) terms() []*trivetpb.Progress {
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	return record.stored.Terms
 }
 
 func lastTerm(terms []*trivetpb.Progress) uint64 {
@@ -82,7 +82,7 @@ func (n *Node) checkHistory(k raftconf.Known, h *trivetpb.Hello) error {
 func (n *Node) checkFork(id string, terms []*trivetpb.Progress) (*trivetpb.Progress, error) {
 	committed := n.logs.DurablyCommitted() // read before the terms, so that the term computed below is at least this entry's
 	_, term := n.logs.SnapshotEnd()
-	term = max(term, lastTerm(n.witness.terms()))
+	term = max(term, lastTerm(n.progressRecord.terms()))
 	for _, theirs := range terms {
 		if theirs.Term > term && theirs.Index <= committed {
 			return theirs, fmt.Errorf("member %s has committed entry %d in term %d, but member %s committed entries up to %d by term %d: "+

@@ -39,37 +39,37 @@ type Node struct {
 	// advertise is the peer address at which other members should reach this one.
 	advertise string
 
-	storage      *datadir.Storage
-	logs         *raftstore.Log
-	stable       *raftstore.Stable
-	snaps        *snapshotdir.Store
-	port         *peer.Port
-	peers        *peer.Clients
-	transport    *transport.Transport
-	raft         *raft.Raft
-	store        *store.Store
-	counters     *counters
-	activity     atomic.Pointer[ActivitySource]
-	proposer     *groupcommit.Queue
-	beganLeading chan struct{} // wakes runLevelUpgrades; capacity 1
-	confs        *raftconf.Configurations
-	bootstrapper *bootstrapper
-	changing     chan struct{} // semaphore for pending membership changes
-	formed       atomic.Bool
-	witness      *witness
-	accusations  accusations
-	moves        moveProbes
-	callers      callers
-	successor    successorSearch
-	duplicates   duplicateClusters
-	introduce    introductions
-	disksFull    atomic.Bool // a copy of store.Capacity.DiskFull
-	health       *health.Judge
-	clocks       wallclock.Clocks
-	startCommit  atomic.Uint64 // the first commit index learned since the start; see firstCommit
-	impaired     atomic.Bool
-	contacts     contacts
-	loops        loopWatch
+	storage        *datadir.Storage
+	logs           *raftstore.Log
+	stable         *raftstore.Stable
+	snaps          *snapshotdir.Store
+	port           *peer.Port
+	peers          *peer.Clients
+	transport      *transport.Transport
+	raft           *raft.Raft
+	store          *store.Store
+	counters       *counters
+	activity       atomic.Pointer[ActivitySource]
+	proposer       *groupcommit.Queue
+	beganLeading   chan struct{} // wakes runLevelUpgrades; capacity 1
+	confs          *raftconf.Configurations
+	bootstrapper   *bootstrapper
+	changing       chan struct{} // semaphore for pending membership changes
+	formed         atomic.Bool
+	progressRecord *progressRecord
+	accusations    accusations
+	moves          moveProbes
+	callers        callers
+	successor      successorSearch
+	duplicates     duplicateClusters
+	introduce      introductions
+	disksFull      atomic.Bool // a copy of store.Capacity.DiskFull
+	health         *health.Judge
+	clocks         wallclock.Clocks
+	startCommit    atomic.Uint64 // the first commit index learned since the start; see firstCommit
+	impaired       atomic.Bool
+	contacts       contacts
+	loops          loopWatch
 
 	// The parts own their state and goroutines, and reach the Node only through member (parts.go).
 	reads    *readindex.Reader

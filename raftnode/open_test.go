@@ -237,7 +237,7 @@ func TestOpenExplainsAnInvalidConfigOrDirectory(t *testing.T) {
 			_, err := openAlone(t, dir, c.change)
 			require.ErrorContains(t, err, c.err)
 			require.NotContains(t, err.Error(), "\n")
-			require.Equal(t, c.name == "the folder of another member", NeverAgain(err))
+			require.Equal(t, c.name == "the folder of another member", IsPermanent(err))
 		})
 	}
 }

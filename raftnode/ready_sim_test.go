@@ -75,7 +75,7 @@ func TestSimAStrayHeartbeatDoesNotMakeAPartitionedMemberReady(t *testing.T) {
 
 func TestSimIsolatedMemberKnowsItsPeersAddresses(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.AdvertiseAPI = "http://" + c.ID }, func(s *sim) {
-		s.writeFor(2*witnessInterval + time.Second)
+		s.writeFor(2*progressPollInterval + time.Second)
 		leader := s.leader()
 		s.isolate(leader.ID())
 		status, err := leader.Cluster(s.t.Context())

@@ -33,8 +33,8 @@ import (
 var errRolledBack = errors.New("the data directory is an older copy, or has lost synced writes")
 
 const (
-	// witnessInterval is how often a voter polls its peers' progress while entries are being committed.
-	witnessInterval = 250 * time.Millisecond
+	// progressPollInterval is how often a voter polls its peers' progress while entries are being committed.
+	progressPollInterval = 250 * time.Millisecond
 	// saveInterval is how often a changed ProgressRecord is written to the stable store, unless a save is
 	// requested sooner.
 	saveInterval = time.Second
@@ -46,10 +46,10 @@ const (
 
 var keyProgress = []byte("TrivetProgress")
 
-// witness holds the member's ProgressRecord: its own starts and committed index, the progress that it has seen
-// of its peers, and other durable state such as accusations and introductions. After Open, only keepProgress
-// writes the record to disk.
-type witness struct {
+// progressRecord is what a member stores to detect rollbacks: its own starts and committed index, the progress
+// that it has seen of each peer, and its accusations and introductions. Changes are made in memory. After Open,
+// only keepProgress writes them to the stable store.
+type progressRecord struct {
 	urgent chan struct{} // requests a save; capacity 1
 	// forced requests a save even if nothing has changed. keepProgress closes the received channel once the
 	// save has succeeded.
@@ -59,21 +59,21 @@ type witness struct {
 	starts []*trivetpb.Progress
 
 	mu     sync.Mutex
-	record *trivetpb.ProgressRecord
+	stored *trivetpb.ProgressRecord
 }
 
-func (w *witness) saveSoon() {
+func (record *progressRecord) saveSoon() {
 	select {
-	case w.urgent <- struct{}{}:
+	case record.urgent <- struct{}{}:
 	default:
 	}
 }
 
 // saveNow asks keepProgress to write the record, and reports whether it was synced before ctx was done.
-func (w *witness) saveNow(ctx context.Context) bool {
+func (record *progressRecord) saveNow(ctx context.Context) bool {
 	saved := make(chan struct{})
 	select {
-	case w.forced <- saved:
+	case record.forced <- saved:
 	case <-ctx.Done():
 		return false
 	}
@@ -86,28 +86,28 @@ func (w *witness) saveNow(ctx context.Context) bool {
 }
 
 // seen returns the latest progress seen of a peer, or nil. The result is never modified.
-func (w *witness) seen(id string) *trivetpb.Progress {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.record.Peers[id]
+func (record *progressRecord) seen(id string) *trivetpb.Progress {
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	return record.stored.Peers[id]
 }
 
 // observe records the progress that a peer reported in a response.
-func (w *witness) observe(id string, p *trivetpb.Progress) {
+func (record *progressRecord) observe(id string, p *trivetpb.Progress) {
 	if p == nil {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	old := w.record.Peers[id]
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	old := record.stored.Peers[id]
 	if old.GetIncarnation() != p.Incarnation {
 		old = nil
 	}
-	w.record.Peers[id] = &trivetpb.Progress{
+	record.stored.Peers[id] = &trivetpb.Progress{
 		Incarnation: p.Incarnation, Start: max(p.Start, old.GetStart()), Term: max(p.Term, old.GetTerm()), Index: max(p.Index, old.GetIndex()),
 	}
 	if old != nil && p.Start > old.Start {
-		w.saveSoon()
+		record.saveSoon()
 	}
 }
 
@@ -150,8 +150,8 @@ func (n *Node) openProgress(logEnd uint64) error {
 	if r.Peers == nil {
 		r.Peers = map[string]*trivetpb.Progress{}
 	}
-	n.witness = &witness{record: r, urgent: make(chan struct{}, 1), forced: make(chan chan struct{})}
-	n.witness.starts = append(slices.Clone(r.Ends[max(0, len(r.Ends)+1-maxSentStarts):]), &trivetpb.Progress{Start: start})
+	n.progressRecord = &progressRecord{stored: r, urgent: make(chan struct{}, 1), forced: make(chan chan struct{})}
+	n.progressRecord.starts = append(slices.Clone(r.Ends[max(0, len(r.Ends)+1-maxSentStarts):]), &trivetpb.Progress{Start: start})
 	for _, a := range r.Accusations {
 		n.accusations.add(a)
 	}
@@ -172,7 +172,7 @@ func (n *Node) progress() *trivetpb.Progress {
 	if n.forming() {
 		return nil
 	}
-	starts := n.witness.record.Starts // needs no lock: constant after Open
+	starts := n.progressRecord.stored.Starts // needs no lock: constant after Open
 	return &trivetpb.Progress{
 		Incarnation: n.storage.Incarnation, Start: starts[len(starts)-1], Term: n.raft.CurrentTerm(), Index: n.logs.DurablyCommitted(),
 	}
@@ -198,16 +198,16 @@ func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress
 // recordRollback records a confirmed rollback. keepProgress then persists it and stops the member, and the data
 // directory can never be started again.
 func (n *Node) recordRollback(id, missing string) {
-	w := n.witness
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.record.RolledBack = cmp.Or(w.record.RolledBack, fmt.Sprintf("member %s has seen %s", id, missing))
-	w.saveSoon()
+	record := n.progressRecord
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	record.stored.RolledBack = cmp.Or(record.stored.RolledBack, fmt.Sprintf("member %s has seen %s", id, missing))
+	record.saveSoon()
 }
 
 // isCopy reports whether a peer with the given Hello.Starts lacks progress that this member has seen of it.
 func (n *Node) isCopy(id, incarnation string, starts []*trivetpb.Progress) bool {
-	seen := n.witness.seen(id)
+	seen := n.progressRecord.seen(id)
 	if seen == nil || seen.Incarnation != incarnation || len(starts) == 0 {
 		return false
 	}
@@ -224,10 +224,10 @@ func (n *Node) missingProgress(seen *trivetpb.Progress) string {
 	if seen.GetIncarnation() != n.storage.Incarnation {
 		return ""
 	}
-	starts := n.witness.record.Starts
+	starts := n.progressRecord.stored.Starts
 	snapshot, _ := n.logs.SnapshotEnd() // raft counts a received snapshot only after applying it
 	last, term := max(n.raft.LastIndex(), snapshot), n.raft.CurrentTerm()
-	for _, end := range n.witness.record.Ends { // needs no lock: constant after Open
+	for _, end := range n.progressRecord.stored.Ends { // needs no lock: constant after Open
 		if end.Start == seen.Start { // progress after a restart must not hide what was lost before it
 			last, term = end.Index, end.Term
 		}
@@ -253,15 +253,15 @@ func (n *Node) keepProgress() {
 		var forced chan struct{}
 		select {
 		case <-tick.C:
-		case <-n.witness.urgent:
-		case forced = <-n.witness.forced:
+		case <-n.progressRecord.urgent:
+		case forced = <-n.progressRecord.forced:
 		case <-n.ctx.Done():
 			stopped = true
 		}
 		if n.Err() != nil {
 			return
 		}
-		r := n.progressRecord()
+		r := n.progressToSave()
 		if forced == nil && proto.Equal(r, saved) {
 			continue
 		}
@@ -275,28 +275,28 @@ func (n *Node) keepProgress() {
 	}
 }
 
-// progressRecord brings the record up to date and returns a copy.
-func (n *Node) progressRecord() *trivetpb.ProgressRecord {
+// progressToSave brings the record up to date and returns a copy.
+func (n *Node) progressToSave() *trivetpb.ProgressRecord {
 	k, committed := n.confs.Known(), n.logs.DurablyCommitted()
 	// Accusations of a fork are not persisted: the directory is intact, and each handshake checks for a fork
 	// again.
 	accusations := slices.DeleteFunc(n.accusations.list(), func(a *trivetpb.Accusation) bool { return a.Fork != nil })
-	w := n.witness
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.record.Accusations = accusations
-	w.record.Cluster, w.record.Committed = n.ClusterID(), max(committed, w.record.Committed)
-	maps.DeleteFunc(w.record.Peers, func(id string, _ *trivetpb.Progress) bool {
+	record := n.progressRecord
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	record.stored.Accusations = accusations
+	record.stored.Cluster, record.stored.Committed = n.ClusterID(), max(committed, record.stored.Committed)
+	maps.DeleteFunc(record.stored.Peers, func(id string, _ *trivetpb.Progress) bool {
 		return !raftconf.HasServer(k.Newest, id) && !raftconf.HasServer(k.Certain, id)
 	})
-	return proto.CloneOf(w.record)
+	return proto.CloneOf(record.stored)
 }
 
-// witnessPeers makes a voter poll the peers whose recorded progress is behind its own applied index. That
+// pollPeerProgress makes a voter poll the peers whose recorded progress is behind its own applied index. That
 // detects a rollback to a copy taken while the peer was running, which its list of starts alone would not
 // reveal.
-func (n *Node) witnessPeers() {
-	tick := time.NewTicker(witnessInterval)
+func (n *Node) pollPeerProgress() {
+	tick := time.NewTicker(progressPollInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -308,11 +308,11 @@ func (n *Node) witnessPeers() {
 			continue
 		}
 		for _, id := range n.others() {
-			if n.failover.Connected(id) && n.witness.seen(id).GetIndex() < n.store.Index() {
+			if n.failover.Connected(id) && n.progressRecord.seen(id).GetIndex() < n.store.Index() {
 				n.spawn(func() { // an unresponsive peer must not delay the others
 					ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 					defer cancel()
-					n.witness.observe(id, n.askMember(ctx, id).GetProgress())
+					n.progressRecord.observe(id, n.askMember(ctx, id).GetProgress())
 				})
 			}
 		}

@@ -53,7 +53,7 @@ func TestSimAnOlderCopyOfADataDirectoryIsRefused(t *testing.T) {
 				time.Sleep(5 * time.Second) // virtual
 				require.ErrorIs(s.t, old.Err(), errRolledBack)
 				require.ErrorContains(s.t, old.Err(), evidence)
-				require.True(s.t, NeverAgain(old.Err()))
+				require.True(s.t, IsPermanent(old.Err()))
 
 				s.crash("n2")
 				_, err := Open(s.config("n2"))
@@ -239,7 +239,7 @@ func TestSimRemovedMembersRollbackEvidenceIsIgnored(t *testing.T) {
 		removed := s.start("n2")
 		time.Sleep(10 * time.Second) // virtual
 		require.NoError(s.t, voter.Err())
-		require.True(s.t, NeverAgain(removed.Err()), "%v", removed.Err())
+		require.True(s.t, IsPermanent(removed.Err()), "%v", removed.Err())
 	})
 }
 

@@ -15,10 +15,10 @@ const (
 	// corrupt contents only when it sends a snapshot.
 	snapshotListInterval = time.Minute
 	// The pause after a repair doubles from repairPause to maxRepairPause while the disk keeps failing. It is at
-	// least repairRest times as long as the attempt.
-	repairPause    = time.Second
-	maxRepairPause = 5 * time.Minute
-	repairRest     = 4
+	// least repairPauseFactor times as long as the attempt.
+	repairPause       = time.Second
+	maxRepairPause    = 5 * time.Minute
+	repairPauseFactor = 4
 )
 
 // repairSnapshots replaces an unreadable snapshot, until the member stops.
@@ -39,7 +39,7 @@ func (n *Node) repairSnapshots() {
 			start := time.Now()
 			intact = n.repairSnapshot()
 			select {
-			case <-time.After(max(pause, repairRest*time.Since(start))):
+			case <-time.After(max(pause, repairPauseFactor*time.Since(start))):
 			case <-n.ctx.Done():
 				return
 			}

@@ -58,7 +58,7 @@ func TestSimStartingMembersStopIfTheirClusterWasRecovered(t *testing.T) {
 				for _, n := range returned {
 					require.ErrorIs(s.t, n.Err(), errClusterReplaced)
 					require.ErrorContains(s.t, n.Err(), s.node("n3").ClusterID())
-					require.True(s.t, NeverAgain(n.Err()))
+					require.True(s.t, IsPermanent(n.Err()))
 				}
 				require.Nil(s.t, simPut(s.node("n3"), "k", "v", time.Second))
 

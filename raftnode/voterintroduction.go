@@ -32,7 +32,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 		return nil // the replica does not use TLS yet, so there is no key to vouch for
 	}
 	next := &trivetpb.Introduction{Id: id, Incarnation: conns[at].Incarnation, Key: conns[at].Key, ConfigIndex: index}
-	chain, err := raftconf.Introduce(n.ClusterID(), n.witness.introductions(), next, n.cfg.PeerTLS.Certificate)
+	chain, err := raftconf.Introduce(n.ClusterID(), n.progressRecord.introductions(), next, n.cfg.PeerTLS.Certificate)
 	if err != nil {
 		return err
 	}
@@ -49,23 +49,23 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 // has a later chain. It returns false if the chain is for another incarnation, or if the record was not synced
 // within Config.DiskTimeout.
 func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
-	w, own := n.witness, chain[len(chain)-1]
+	record, own := n.progressRecord, chain[len(chain)-1]
 	if own.Incarnation != n.storage.Incarnation {
 		return false
 	}
-	w.mu.Lock()
-	if old := w.record.Introductions; len(old) == 0 || old[len(old)-1].ConfigIndex <= own.ConfigIndex {
-		w.record.Introductions = chain
+	record.mu.Lock()
+	if old := record.stored.Introductions; len(old) == 0 || old[len(old)-1].ConfigIndex <= own.ConfigIndex {
+		record.stored.Introductions = chain
 	}
-	w.mu.Unlock()
+	record.mu.Unlock()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.DiskTimeout)
 	defer cancel()
-	return w.saveNow(ctx)
+	return record.saveNow(ctx)
 }
 
 // introductions returns the chain of introductions that vouches for this member. The slice is never modified.
-func (w *witness) introductions() []*trivetpb.Introduction {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.record.Introductions
+func (record *progressRecord) introductions() []*trivetpb.Introduction {
+	record.mu.Lock()
+	defer record.mu.Unlock()
+	return record.stored.Introductions
 }

@@ -165,8 +165,8 @@ func (d *Dir) writeJSON(name string, v any) error {
 	return nil
 }
 
-// others lists the directory's entries except LOCK, member.json, temporary files and lost+found.
-func (d *Dir) others() ([]string, error) {
+// otherEntries lists the directory's entries except LOCK, member.json, temporary files and lost+found.
+func (d *Dir) otherEntries() ([]string, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return nil, err
@@ -182,17 +182,17 @@ func (d *Dir) others() ([]string, error) {
 
 // CheckEmpty returns an error if a directory without member.json has any other content.
 func (d *Dir) CheckEmpty() error {
-	others, err := d.others()
+	others, err := d.otherEntries()
 	if len(others) > 0 {
 		return fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
 	}
 	return err
 }
 
-// foreign returns the relative path of a file that an unfinished initialization cannot have created, or "" if
+// foreignFile returns the relative path of a file that an unfinished initialization cannot have created, or "" if
 // there is none. An uninitialized member takes no snapshot and sees no election, so a snapshot or a term above
 // 1 must have been copied here from an initialized data directory.
-func (d *Dir) foreign() (string, error) {
+func (d *Dir) foreignFile() (string, error) {
 	if name, err := memberfiles.Foreign(d.path); name != "" || err != nil {
 		return name, err
 	}
@@ -251,43 +251,43 @@ func (d *Dir) claim(o *Options) (*Identity, bool, error) {
 			return nil, false, err
 		}
 	}
-	others, err := d.others()
+	others, err := d.otherEntries()
 	if err != nil {
 		return nil, false, err
 	}
-	if foreign, err := d.foreign(); err != nil {
+	if foreign, err := d.foreignFile(); err != nil {
 		return nil, false, fmt.Errorf("data directory %s: %w", d.path, err)
 	} else if foreign != "" {
 		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data, use the whole directory that it came from, including member.json", d.path, foreign)
 	}
-	made := Identity{Sized: true, FirstLevel: o.Level, Format: identityFormat, ID: o.ID, LogStore: cmp.Or(o.LogStore, LogStoreWAL), TLSOnly: o.TLS}
+	created := Identity{Sized: true, FirstLevel: o.Level, Format: identityFormat, ID: o.ID, LogStore: cmp.Or(o.LogStore, LogStoreWAL), TLSOnly: o.TLS}
 	if id != nil {
-		made.Incarnation = id.Incarnation
+		created.Incarnation = id.Incarnation
 	}
-	made.Incarnation = cmp.Or(made.Incarnation, NewIncarnation())
+	created.Incarnation = cmp.Or(created.Incarnation, NewIncarnation())
 	switch {
 	case o.Join != nil:
-		made.State, made.BecomesVoter = stateJoining, !o.Replica
+		created.State, created.BecomesVoter = stateJoining, !o.Replica
 	case len(o.InitialCluster) == 0:
 		return nil, false, fmt.Errorf("data directory %s is not initialized: specify the initial cluster, or a cluster to join", d.path)
 	default:
 		if err := o.checkInitialCluster(); err != nil {
 			return nil, false, err
 		}
-		made.State, made.JoinedAt = stateNew, 1
+		created.State, created.JoinedAt = stateNew, 1
 		// An earlier join may have succeeded without its response arriving. The member then still needs its
 		// promotion.
-		made.BecomesVoter = id != nil && id.BecomesVoter
-		made.Origin = o.Origin
-		made.Cluster = made.Origin
-		made.Peers = o.InitialCluster
+		created.BecomesVoter = id != nil && id.BecomesVoter
+		created.Origin = o.Origin
+		created.Cluster = created.Origin
+		created.Peers = o.InitialCluster
 	}
 	for _, name := range others { // files left by an initialization that never completed
 		if err := os.RemoveAll(d.file(name)); err != nil {
 			return nil, false, err
 		}
 	}
-	return &made, true, d.SetIdentity(&made)
+	return &created, true, d.SetIdentity(&created)
 }
 
 // incarnationBytes is the number of random bytes in an incarnation.

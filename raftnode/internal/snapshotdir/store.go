@@ -109,9 +109,9 @@ func (s *Store) list() ([]*raft.SnapshotMeta, error) {
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	start := time.Now()
 	s.mu.Lock()
-	resting, err := id == s.newest.ID && start.Before(s.reopenAt), s.err
+	backingOff, err := id == s.newest.ID && start.Before(s.reopenAt), s.err
 	s.mu.Unlock()
-	if resting {
+	if backingOff {
 		return nil, nil, s.report(err)
 	}
 	meta, r, err := s.SnapshotStore.Open(id)

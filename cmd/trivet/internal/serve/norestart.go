@@ -29,7 +29,7 @@ func (f *serveFlags) explainExit(err error) error {
 	if err != nil {
 		cli.Notify(cli.StatusLine(err.Error()))
 	}
-	if raftnode.NeverAgain(err) {
+	if raftnode.IsPermanent(err) {
 		return &cli.ExitError{Status: f.noRestartStatus, Err: err}
 	}
 	if advice := dataDirAdvice(f.data, err); advice != "" {
