@@ -107,7 +107,7 @@ func (a *applier) end(d due) (keys int) {
 		s, _ := a.sessions.get(d.id)
 		a.closeSession(s)
 	case dueKeyed:
-		_, k, _ := btreeOf(a.keyed.m).Min()
+		_, k, _ := btreeOf(a.idempotencyByDeadline.m).Min()
 		a.removeKeyed(k)
 	case dueUpload:
 		a.upload = nil

@@ -160,7 +160,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		st.addPool(newPool(p.name, p.id, p.settings)) // instances are not restored
 		return true
 	})
-	for _, k, ok := btreeOf(in.rest.keyed.m).Min(); ok; _, k, ok = btreeOf(in.rest.keyed.m).Min() {
+	for _, k, ok := btreeOf(in.rest.idempotencyByDeadline.m).Min(); ok; _, k, ok = btreeOf(in.rest.idempotencyByDeadline.m).Min() {
 		in.rest.removeKeyed(k)
 		st.addKeyed(st.renewedKeyed(k, after(clockMS, IdempotencyMS))) // the file may be from another level
 	}

@@ -163,7 +163,7 @@ func (st *state) earliestAmong(include func(deadlineClass) bool) due {
 	}
 	// Idempotency keys and the upload are not in the heaps. They lose every tie against a deadline that is,
 	// whatever its kind.
-	if _, k, ok := btreeOf(st.keyed.m).Min(); ok && k.deadlineMS() < next.deadlineMS && include(classRetries) {
+	if _, k, ok := btreeOf(st.idempotencyByDeadline.m).Min(); ok && k.deadlineMS() < next.deadlineMS && include(classRetries) {
 		next = due{deadlineMS: k.deadlineMS(), kind: dueKeyed, class: classRetries}
 	}
 	if u := st.upload; u != nil && u.deadlineMS < next.deadlineMS && include(classHolders) {

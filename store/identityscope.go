@@ -19,13 +19,13 @@ func (st *state) keyedOf(key, owner string) *idempotencyEntry {
 	if st.settings.Level < levelFair {
 		return st.anyKeyed(key, everyKeyed)
 	}
-	k, _ := btreeOf(&st.keys).Get(scopedKey(key, owner))
+	k, _ := btreeOf(&st.idempotencyByKey).Get(scopedKey(key, owner))
 	return k
 }
 
 // anyKeyed returns the first matching entry for the key, whoever owns it, or nil.
 func (st *state) anyKeyed(key string, matches func(*idempotencyEntry) bool) (found *idempotencyEntry) {
-	btreeOf(&st.keys).Ascend(scopedKey(key, ""), func(_ string, k *idempotencyEntry) bool {
+	btreeOf(&st.idempotencyByKey).Ascend(scopedKey(key, ""), func(_ string, k *idempotencyEntry) bool {
 		same := k.key() == key
 		if same && matches(k) {
 			found = k

@@ -138,7 +138,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.Equal(t, st.nodeSessions, nodes)
-	btreeOf(st.keyed.m).Scan(func(order string, k *idempotencyEntry) bool {
+	btreeOf(st.idempotencyByDeadline.m).Scan(func(order string, k *idempotencyEntry) bool {
 		require.Equal(t, keyedOrder(k.deadlineMS(), scopedKey(k.key(), k.owner())), order)
 		same := st.keyedOf(k.key(), k.owner())
 		require.Same(t, k, same)
@@ -146,7 +146,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		count, bytes, ofKeys, rest = count+1, bytes+k.bytes, ofKeys+k.bytes, rest+k.hash()
 		return true
 	})
-	require.Equal(t, btreeOf(&st.keys).Len(), st.keyed.len())
+	require.Equal(t, btreeOf(&st.idempotencyByKey).Len(), st.idempotencyByDeadline.len())
 	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.resultCount, st.resultBytes, uint64(st.shares[sharedResultBytes].Total()), uint64(st.shares[sharedKeyedBytes].Total())})
 	for r, n := range map[resource]int{
 		sharedSessions: st.sessions.len() - nodes, sharedLeases: st.leases.len() - locks - st.totals.ttls,
@@ -199,7 +199,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	requireFrozen(t, st.waiters.m, st.waiters.frozen)
 	requireFrozen(t, st.sessions.m, st.sessions.frozen)
 	requireFrozen(t, st.pools.m, st.pools.frozen)
-	requireFrozen(t, st.keyed.m, st.keyed.frozen)
+	requireFrozen(t, st.idempotencyByDeadline.m, st.idempotencyByDeadline.frozen)
 	requireFrozen(t, st.stale.m, st.stale.frozen)
 	requireFrozen(t, st.apiTokens.m, st.apiTokens.frozen)
 }
@@ -240,7 +240,7 @@ func recomputedRest(v *View) uint64 {
 		return true
 	})
 	btreeOf(v.rest.pools).Scan(func(_ string, p *pool) bool { sum += p.hashNow(); return true })
-	btreeOf(v.rest.keyed).Scan(func(_ string, k *idempotencyEntry) bool { sum += k.hash(); return true })
+	btreeOf(v.rest.idempotencyByDeadline).Scan(func(_ string, k *idempotencyEntry) bool { sum += k.hash(); return true })
 	btreeOf(v.rest.apiTokens).Scan(func(_ uint64, token apiToken) bool { sum += token.hash(); return true })
 	if v.rest.hadAPITokens {
 		sum += mix(hashHadTokens)

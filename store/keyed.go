@@ -17,7 +17,7 @@ const (
 
 // idempotencyEntry is the cached result of an idempotency key. It is immutable, and has exactly 64 bytes, a size class.
 type idempotencyEntry struct {
-	// record is the entry's key in state.keyed, followed by the encoded result if that is small:
+	// record is the entry's key in state.idempotencyByDeadline, followed by the encoded result if that is small:
 	//
 	//	deadline (8) | escaped key | 0 0 | owner | result
 	//
@@ -89,7 +89,7 @@ func (k *idempotencyEntry) key() string {
 
 func (k *idempotencyEntry) owner() string { return k.record[k.ownerAt:k.resultAt] }
 
-// order returns k's keys in state.keyed and state.keys.
+// order returns k's keys in state.idempotencyByDeadline and state.idempotencyByKey.
 func (k *idempotencyEntry) order() (byDeadline, byKey string) {
 	return k.record[:k.resultAt], k.record[deadlineBytes:k.resultAt]
 }
@@ -116,8 +116,8 @@ func (st *state) addKeyed(k *idempotencyEntry) {
 		st.removeKeyed(old) // this command has restored a backup that already contains the key
 	}
 	byDeadline, byKey := k.order()
-	btreeOf(&st.keys).Set(byKey, k)
-	st.keyed.set(byDeadline, k)
+	btreeOf(&st.idempotencyByKey).Set(byKey, k)
+	st.idempotencyByDeadline.set(byDeadline, k)
 	st.resultCount++
 	st.resultBytes += k.bytes
 	st.shares[sharedKeyedBytes].Add(k.owner(), int64(k.bytes))
@@ -126,8 +126,8 @@ func (st *state) addKeyed(k *idempotencyEntry) {
 
 func (st *state) removeKeyed(k *idempotencyEntry) {
 	byDeadline, byKey := k.order()
-	btreeOf(&st.keys).Delete(byKey)
-	st.keyed.remove(byDeadline)
+	btreeOf(&st.idempotencyByKey).Delete(byKey)
+	st.idempotencyByDeadline.remove(byDeadline)
 	st.resultCount--
 	st.resultBytes -= k.bytes
 	st.shares[sharedKeyedBytes].Add(k.owner(), -int64(k.bytes))

@@ -46,7 +46,7 @@ func TestIdempotencyKeysAreChargedAtLeastTheirHeapUsage(t *testing.T) {
 		for i := range 2 * retained { // the second half also expires keys
 			st.addKeyed(st.newKeyed(c.key(i), c.owner, uint64(i), c.result, true))
 			if i >= retained {
-				_, oldest, _ := btreeOf(st.keyed.m).Min()
+				_, oldest, _ := btreeOf(st.idempotencyByDeadline.m).Min()
 				st.removeKeyed(oldest)
 			}
 		}

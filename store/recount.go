@@ -17,7 +17,7 @@ func (st *state) recount() {
 		st.recountSession(st.ownSession(s))
 	}
 	var keys []*idempotencyEntry
-	btreeOf(st.keyed.m).Scan(func(_ string, k *idempotencyEntry) bool {
+	btreeOf(st.idempotencyByDeadline.m).Scan(func(_ string, k *idempotencyEntry) bool {
 		if k.result().Problem != nil {
 			keys = append(keys, k)
 		}

@@ -15,7 +15,7 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	found := false
-	btreeOf(&s.state.keys).Ascend(escapeNUL(prefix), func(_ string, k *idempotencyEntry) bool {
+	btreeOf(&s.state.idempotencyByKey).Ascend(escapeNUL(prefix), func(_ string, k *idempotencyEntry) bool {
 		found = strings.HasPrefix(k.key(), prefix)
 		return false
 	})

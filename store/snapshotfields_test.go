@@ -24,15 +24,15 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas", map[string]string{
-			"sweptTo":    "compactRevision, between entries",
-			"table":      "the chains of tree, by hash",
-			"tombstones": "keys whose head is a tombstone",
-			"totals":     "sums over what the records hold",
-			"evictables": "the keys that are marked",
-			"keys":       "keyed, by idempotency key",
-			"dues":       "the deadlines of leases, waits and sessions",
-			"shares":     "sums by owner", "nodeSessions": "counts sessions",
+			"leases locks waiters sessions pools idempotencyByDeadline upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas", map[string]string{
+			"sweptTo":          "compactRevision, between entries",
+			"table":            "the chains of tree, by hash",
+			"tombstones":       "keys whose head is a tombstone",
+			"totals":           "sums over what the records hold",
+			"evictables":       "the keys that are marked",
+			"idempotencyByKey": "idempotencyByDeadline, by idempotency key",
+			"dues":             "the deadlines of leases, waits and sessions",
+			"shares":           "sums by owner", "nodeSessions": "counts sessions",
 			"resultCount":      "counts cached results",
 			"resultBytes":      "a sum over cached results",
 			"poolByID":         "pools, by id",

@@ -27,7 +27,7 @@ func (v *View) writeRest(out *recordWriter) {
 		writeSession(out, s)
 		return out.err == nil
 	})
-	btreeOf(v.rest.keyed).Scan(func(_ string, k *idempotencyEntry) bool {
+	btreeOf(v.rest.idempotencyByDeadline).Scan(func(_ string, k *idempotencyEntry) bool {
 		writeCachedResult(out, &trivetpb.SnapshotAnswer{
 			IdempotencyKey: keyBytes(k.key()), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS(), Result: k.result(), Owner: k.owner(), Token: k.token,
 			Compact: k.compact,

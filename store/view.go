@@ -47,7 +47,7 @@ type frozenRest struct {
 	pools                   *sortedMap[string, *pool]
 	apiTokens               *sortedMap[uint64, apiToken]
 	hadAPITokens            bool
-	keyed                   *sortedMap[string, *idempotencyEntry]
+	idempotencyByDeadline   *sortedMap[string, *idempotencyEntry]
 	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas
 	upload                  *upload // a copy, or nil
@@ -76,7 +76,7 @@ func (s *Store) View(revision uint64) (*View, error) {
 // frozen reports whether all copies that Views share exist.
 func (st *state) frozen() bool {
 	return st.frozenTombstones != nil && st.sessions.frozen != nil && st.leases.frozen != nil &&
-		st.locks.frozen != nil && st.waiters.frozen != nil && st.keyed.frozen != nil &&
+		st.locks.frozen != nil && st.waiters.frozen != nil && st.idempotencyByDeadline.frozen != nil &&
 		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil
 }
 
@@ -93,7 +93,7 @@ func (st *state) freeze() {
 	freeze(&st.leases)
 	freeze(&st.locks)
 	freeze(&st.waiters)
-	freeze(&st.keyed)
+	freeze(&st.idempotencyByDeadline)
 	freeze(&st.apiTokens)
 	st.freezeIndexes()
 	freeze(&st.stale)
@@ -134,9 +134,9 @@ func (st *state) view(revision uint64) (*View, error) {
 			stale:     st.stale.frozen,
 			quotas:    slices.Clone(st.quotas),
 
-			readyTimes:   st.readyTimes,
-			hadAPITokens: st.hadAPITokens,
-			keyed:        st.keyed.frozen,
+			readyTimes:            st.readyTimes,
+			hadAPITokens:          st.hadAPITokens,
+			idempotencyByDeadline: st.idempotencyByDeadline.frozen,
 		},
 	}
 	if st.upload != nil {
