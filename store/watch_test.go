@@ -254,16 +254,16 @@ func TestWatcherSkipTo(t *testing.T) {
 			s.watches.Limits.RingFrames, s.watches.Limits.ReadChanges = 2, 5
 			keepRevisions(t, s, kept)
 			first, second := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
-			require.False(t, first.Abreast(mustWatch(t, s, keyAlone("a"), 0)))
+			require.False(t, first.SamePosition(mustWatch(t, s, keyAlone("a"), 0)))
 			for i := range writes {
 				mustApply(t, s, putText("a", fmt.Sprint(i)))
 			}
-			require.True(t, first.Abreast(second))
+			require.True(t, first.SamePosition(second))
 			var failed error
 			for range taken {
 				_, failed = first.Next()
 			}
-			require.False(t, first.Abreast(second))
+			require.False(t, first.SamePosition(second))
 			second.SkipTo(first)
 			if writes > kept {
 				_, err := second.Next()
@@ -274,7 +274,7 @@ func TestWatcherSkipTo(t *testing.T) {
 			rest := drain(t, second)
 			require.Len(t, rest, writes-taken)
 			require.Equal(t, drain(t, first), rest)
-			require.True(t, first.Abreast(second))
+			require.True(t, first.SamePosition(second))
 		}
 	}
 }

@@ -136,7 +136,7 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 
 // hasSameEvents reports whether the next responses of two open watches contain the same events.
 func (w *watcher) hasSameEvents(other *watcher) bool {
-	return w.follows() && other.follows() && w.store.Abreast(other.store) && w.held == other.held &&
+	return w.follows() && other.follows() && w.store.SamePosition(other.store) && w.held == other.held &&
 		w.request.PrevKv == other.request.PrevKv && w.noPut == other.noPut && w.noDel == other.noDel
 }
 

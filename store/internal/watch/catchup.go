@@ -35,7 +35,7 @@ func (w *Watcher) readFrom(history History) error {
 		// Only possible if the state was replaced by an older one.
 		return futureWatch(w.seen+1, history)
 	}
-	if g := w.group; w.seen >= g.gone {
+	if g := w.group; w.seen >= g.evictedThrough {
 		w.at = g.oldest // Next skips the frames that were already returned
 		return nil
 	}
@@ -55,7 +55,7 @@ func (w *Watcher) readFrom(history History) error {
 		}
 		var f *Frame
 		for ; i < changes.Len() && changes.At(i).Version.Mod == revision; i++ {
-			if c := changes.At(i); w.group.holds(c.Chain.Key()) {
+			if c := changes.At(i); w.group.contains(c.Chain.Key()) {
 				if f == nil {
 					f = newFrame(revision)
 				}

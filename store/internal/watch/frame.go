@@ -79,19 +79,19 @@ type Frame struct {
 	Events []Event
 
 	one   [1]Event    // backs Events in the common case of one event
-	late  *lateEvents // nil except in frames of large revisions: large.go
+	lazy  *lazyEvents // nil except in frames of large revisions: large.go
 	after *link
 	bytes int64 // the total size of the events
 
-	// encoded caches the results of Encoded. kept is their total size, or negative once the frame has left the
+	// encoded caches the results of Encoded. encodedBytes is their total size, or negative once the frame has left the
 	// ring and must cache no more.
-	encoded [FrameEncodings + etcdFrameEncodings]atomic.Pointer[[]byte]
-	kept    atomic.Int64
-	ring    *frameRing // accounts for the cached encodings; nil if the frame caches none
+	encoded      [FrameEncodings + etcdFrameEncodings]atomic.Pointer[[]byte]
+	encodedBytes atomic.Int64
+	ring         *frameRing // accounts for the cached encodings; nil if the frame caches none
 }
 
-// notKept is negative enough that adding the sizes of encodings never brings it back to zero.
-const notKept = math.MinInt64 / 2
+// notCached is negative enough that adding the sizes of encodings never brings it back to zero.
+const notCached = math.MinInt64 / 2
 
 func newFrame(revision uint64) *Frame {
 	f := &Frame{Revision: revision}
@@ -115,7 +115,7 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 		return b
 	}
 	// Account for the encoding before caching it. The sum is negative if the frame has left the ring meanwhile.
-	if f.kept.Add(int64(len(b))) < 0 {
+	if f.encodedBytes.Add(int64(len(b))) < 0 {
 		return b
 	}
 	f.ring.bytes.Add(int64(len(b)))
@@ -124,7 +124,7 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 }
 
 // shared reports whether the frame caches its encodings for all watchers.
-func (f *Frame) shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
+func (f *Frame) shared() bool { return f.ring != nil && f.encodedBytes.Load() >= 0 }
 
 // maxSmallFrameBytes is the largest total size of events for which a frame can be Small.
 const maxSmallFrameBytes = 64 << 10
@@ -132,7 +132,7 @@ const maxSmallFrameBytes = 64 << 10
 // Small reports whether the frame is shared, and small enough to be encoded without reserving memory. It is
 // false for every frame while the frames and their encodings exceed twice the ring's limit.
 func (f *Frame) Small() bool {
-	return f.shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.limits.RingBytes
+	return f.shared() && f.lazy == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.limits.RingBytes
 }
 
 // link connects two frames of a group. A watcher holds only the link after the last frame that it returned.

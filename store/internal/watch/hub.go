@@ -48,9 +48,9 @@ type Hub struct {
 	revision    *atomic.Uint64
 	readHistory func(read func(History) error) error
 
-	// present counts the groups. The writer reads it without mu, once per entry, which is safe because watchers
+	// groupCount counts the groups. The writer reads it without mu, once per entry, which is safe because watchers
 	// are opened under the store's lock.
-	present atomic.Int64
+	groupCount atomic.Int64
 	// watchers counts the open watchers.
 	watchers atomic.Int64
 	// catchingUp has a slot for each watcher that is reading the history. Thousands that resume at once
@@ -73,7 +73,7 @@ type Hub struct {
 	// woken lists the channels that Wake will close, and toNotify the callbacks that it will run. The writer
 	// owns both.
 	woken    []chan struct{}
-	toNotify [][]sleeper
+	toNotify [][]callback
 }
 
 // NewHub returns a Hub for a store. revision is the store's current revision, which the writer raises only after
@@ -105,39 +105,39 @@ type group struct {
 	members    atomic.Int32 // changed only under Hub.mu
 
 	// The chain of frames runs from oldest to tail, where the next frame will be linked, and has all frames
-	// newer than revision gone. The writer modifies these fields under the store's lock and Hub.mu, and
+	// newer than evictedThrough. The writer modifies these fields under the store's lock and Hub.mu, and
 	// reading them requires the store's read lock. Watchers follow the links themselves without a lock.
-	oldest, tail *link
-	gone         uint64
-	pending      *Frame // the frame that Publish is building
+	oldest, tail   *link
+	evictedThrough uint64
+	pending        *Frame // the frame that Publish is building
 
-	// mu guards the waiters for the next frame: ready, which is nil without waiters, and sleepers.
-	mu       sync.Mutex
-	ready    chan struct{}
-	sleepers []sleeper
+	// mu guards the waiters for the next frame: ready, which is nil without waiters, and callbacks.
+	mu        sync.Mutex
+	ready     chan struct{}
+	callbacks []callback
 }
 
-// sleeper is a pending call of Watcher.Notify.
-type sleeper struct {
+// callback is a pending call of Watcher.Notify.
+type callback struct {
 	watcher *Watcher
 	wake    func()
 }
 
-// forget removes a watcher from the sleepers, if it is among them.
+// forget removes a watcher from the callbacks, if it is among them.
 func (g *group) forget(w *Watcher) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	last := len(g.sleepers) - 1
-	if w.place > last || g.sleepers[w.place].watcher != w {
+	last := len(g.callbacks) - 1
+	if w.callbackIndex > last || g.callbacks[w.callbackIndex].watcher != w {
 		return
 	}
-	g.sleepers[w.place], g.sleepers[last].watcher.place = g.sleepers[last], w.place
-	g.sleepers[last] = sleeper{}
-	g.sleepers = g.sleepers[:last]
+	g.callbacks[w.callbackIndex], g.callbacks[last].watcher.callbackIndex = g.callbacks[last], w.callbackIndex
+	g.callbacks[last] = callback{}
+	g.callbacks = g.callbacks[:last]
 }
 
-// holds reports whether the key is in the group's range.
-func (g *group) holds(key string) bool {
+// contains reports whether the key is in the group's range.
+func (g *group) contains(key string) bool {
 	return key >= g.start && (g.end == "" || key < g.end)
 }
 
@@ -153,11 +153,11 @@ func (h *Hub) join(keys *trivetpb.KeyRange, revision uint64) *group {
 		g = &group{
 			id:    id,
 			start: string(keys.GetStart()), end: string(keys.GetEnd()),
-			oldest: at, tail: at, gone: revision,
+			oldest: at, tail: at, evictedThrough: revision,
 		}
 		h.groups[id] = g
 		h.index.add(g)
-		if h.present.Add(1) == 1 {
+		if h.groupCount.Add(1) == 1 {
 			h.published = revision
 		}
 	}
@@ -177,14 +177,14 @@ func (h *Hub) leave(g *group) {
 	h.found = nil // its backing array may still point to the group
 	delete(h.groups, g.id)
 	h.index.remove(g)
-	if h.present.Add(-1) == 0 {
+	if h.groupCount.Add(-1) == 0 {
 		h.ring.clear() // Publish, which evicts old frames, does nothing without groups
 	}
 }
 
 // Publish builds and links the frames of all changes since the last call. The caller must hold the write lock.
 func (h *Hub) Publish(history History) {
-	if h.present.Load() == 0 {
+	if h.groupCount.Load() == 0 {
 		return
 	}
 	h.mu.Lock()
@@ -199,7 +199,7 @@ func (h *Hub) Publish(history History) {
 		for ; i < changes.Len() && changes.At(i).Version.Mod == revision; i++ {
 			c := changes.At(i)
 			h.found = h.index.find(c.Chain.Key(), h.found[:0])
-			if events += len(h.found); events > h.Limits.SeparateEvents+int(h.present.Load())*groupEvents {
+			if events += len(h.found); events > h.Limits.SeparateEvents+int(h.groupCount.Load())*groupEvents {
 				i = h.publishLarge(changes, first)
 				break
 			}
@@ -240,9 +240,9 @@ func (h *Hub) queueWake(g *group) {
 		h.woken = append(h.woken, g.ready)
 		g.ready = nil
 	}
-	if len(g.sleepers) > 0 {
-		h.toNotify = append(h.toNotify, g.sleepers)
-		g.sleepers = nil
+	if len(g.callbacks) > 0 {
+		h.toNotify = append(h.toNotify, g.callbacks)
+		g.callbacks = nil
 	}
 }
 
@@ -253,8 +253,8 @@ func (h *Hub) Wake() {
 		close(ready)
 		h.woken[i] = nil
 	}
-	for i, sleepers := range h.toNotify {
-		for _, s := range sleepers {
+	for i, callbacks := range h.toNotify {
+		for _, s := range callbacks {
 			s.wake()
 		}
 		h.toNotify[i] = nil
@@ -270,14 +270,14 @@ func (h *Hub) Reset(history History) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.large)
-	if h.present.Load() == 0 {
+	if h.groupCount.Load() == 0 {
 		return
 	}
 	h.ring.clear()
 	for _, g := range h.groups {
 		g.tail.lose(h.published + 1)
 		g.tail = new(link)
-		g.oldest, g.gone = g.tail, history.Revision
+		g.oldest, g.evictedThrough = g.tail, history.Revision
 		h.queueWake(g)
 	}
 	h.published = history.Revision
@@ -304,6 +304,6 @@ func (h *Hub) Retained() (frames int, bytes int64) {
 func (h *Hub) Empty() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.watchers.Load() == 0 && h.present.Load() == 0 && len(h.groups) == 0 &&
+	return h.watchers.Load() == 0 && h.groupCount.Load() == 0 && len(h.groups) == 0 &&
 		len(h.index.root.nodes) == 0 && h.index.ranges.root == nil && h.ring.len() == 0 && h.ring.bytes.Load() == 0
 }

@@ -69,7 +69,7 @@ func TestWatchIndexFindsRangesContainingKey(t *testing.T) {
 					found := x.find(k, nil)
 					want := 0
 					for _, g := range groups {
-						if g.holds(k) {
+						if g.contains(k) {
 							want++
 							require.Contains(t, found, g)
 						}
@@ -119,7 +119,7 @@ func requireIndexSound(t require.TestingT, x *index, groups int) {
 		for _, below := range []*rangeNode{n.left, n.right} {
 			if below != nil {
 				require.LessOrEqual(t, below.priority, n.priority)
-				require.True(t, n.unbounded || (!below.unbounded && below.reach <= n.reach))
+				require.True(t, n.unbounded || (!below.unbounded && below.maxEnd <= n.maxEnd))
 			}
 		}
 		down(n.right)

@@ -86,7 +86,7 @@ func (h *Hub) eventsOf(changes Changes, first int) *revisionEvents {
 
 // frameFor returns a group's frame, which has no events until withEvents is called.
 func (all *revisionEvents) frameFor(g *group) *Frame {
-	return &Frame{Revision: all.events[0].revision(), late: &lateEvents{of: all, group: g}}
+	return &Frame{Revision: all.events[0].revision(), lazy: &lazyEvents{of: all, group: g}}
 }
 
 // in returns the events in a group's range.
@@ -94,7 +94,7 @@ func (all *revisionEvents) in(g *group) []Event {
 	if all.sorted {
 		return g.partOf(all.events)
 	}
-	outside := func(e Event) bool { return !g.holds(e.Key) }
+	outside := func(e Event) bool { return !g.contains(e.Key) }
 	if !slices.ContainsFunc(all.events, outside) {
 		return all.events
 	}
@@ -128,9 +128,9 @@ func (g *group) partOf(byKey []Event) []Event {
 	return byKey[from:to:to]
 }
 
-// lateEvents selects the events of a large revision's frame lazily. The first watcher that gets the frame does
+// lazyEvents selects the events of a large revision's frame lazily. The first watcher that gets the frame does
 // that work, so that the writer need not.
-type lateEvents struct {
+type lazyEvents struct {
 	once  sync.Once
 	of    *revisionEvents
 	group *group
@@ -138,7 +138,7 @@ type lateEvents struct {
 
 // withEvents returns f, after selecting its events if it belongs to a large revision.
 func (f *Frame) withEvents() *Frame {
-	if l := f.late; l != nil {
+	if l := f.lazy; l != nil {
 		l.once.Do(func() { f.Events = l.of.in(l.group) })
 	}
 	return f

@@ -15,8 +15,8 @@ type rangeNode struct {
 	group       *group
 	priority    uint64
 	left, right *rangeNode
-	// reach is the maximum end in the subtree. unbounded is set if any of its ranges has no end.
-	reach     string
+	// maxEnd is the maximum end in the subtree. unbounded is set if any of its ranges has no end.
+	maxEnd    string
 	unbounded bool
 }
 
@@ -24,12 +24,12 @@ var rangeSeed = maphash.MakeSeed()
 
 // find appends the groups in the subtree whose range contains the key.
 func (n *rangeNode) find(key string, to []*group) []*group {
-	for n != nil && (n.unbounded || key < n.reach) {
+	for n != nil && (n.unbounded || key < n.maxEnd) {
 		to = n.left.find(key, to)
 		if key < n.group.start {
 			return to
 		}
-		if n.group.holds(key) {
+		if n.group.contains(key) {
 			to = append(to, n.group)
 		}
 		n = n.right
@@ -51,16 +51,16 @@ func (g *group) compare(other *group) int {
 func (n *rangeNode) add(added *rangeNode) *rangeNode {
 	switch {
 	case n == nil:
-		return added.extend()
+		return added.updateBounds()
 	case added.priority > n.priority:
 		added.left, added.right = n.split(added.group)
-		return added.extend()
+		return added.updateBounds()
 	case added.group.compare(n.group) < 0:
 		n.left = n.left.add(added)
 	default:
 		n.right = n.right.add(added)
 	}
-	return n.extend()
+	return n.updateBounds()
 }
 
 // split splits the tree into the groups before g and those after it.
@@ -70,10 +70,10 @@ func (n *rangeNode) split(g *group) (before, after *rangeNode) {
 	}
 	if n.group.compare(g) < 0 {
 		n.right, after = n.right.split(g)
-		return n.extend(), after
+		return n.updateBounds(), after
 	}
 	before, n.left = n.left.split(g)
-	return before, n.extend()
+	return before, n.updateBounds()
 }
 
 func (n *rangeNode) remove(g *group) *rangeNode {
@@ -85,7 +85,7 @@ func (n *rangeNode) remove(g *group) *rangeNode {
 	default:
 		n.right = n.right.remove(g)
 	}
-	return n.extend()
+	return n.updateBounds()
 }
 
 // merge joins two trees. All groups in other must sort after those in n.
@@ -97,19 +97,19 @@ func (n *rangeNode) merge(other *rangeNode) *rangeNode {
 		return n
 	case n.priority > other.priority:
 		n.right = n.right.merge(other)
-		return n.extend()
+		return n.updateBounds()
 	}
 	other.left = n.merge(other.left)
-	return other.extend()
+	return other.updateBounds()
 }
 
-// extend recomputes reach and unbounded from the node's group and children, and returns n.
-func (n *rangeNode) extend() *rangeNode {
-	n.reach, n.unbounded = n.group.end, n.group.end == ""
+// updateBounds recomputes maxEnd and unbounded from the node's group and children, and returns n.
+func (n *rangeNode) updateBounds() *rangeNode {
+	n.maxEnd, n.unbounded = n.group.end, n.group.end == ""
 	for _, below := range [...]*rangeNode{n.left, n.right} {
 		if below != nil {
 			n.unbounded = n.unbounded || below.unbounded
-			n.reach = max(n.reach, below.reach)
+			n.maxEnd = max(n.maxEnd, below.maxEnd)
 		}
 	}
 	return n

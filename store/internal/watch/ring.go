@@ -49,9 +49,9 @@ func (r *frameRing) pop() {
 	r.first++
 	at := g.oldest
 	f := at.frame.Load()
-	g.oldest, g.gone = f.after, f.Revision
+	g.oldest, g.evictedThrough = f.after, f.Revision
 	at.lose(f.Revision)
-	r.bytes.Add(-f.bytes - f.kept.Swap(notKept))
+	r.bytes.Add(-f.bytes - f.encodedBytes.Swap(notCached))
 }
 
 // clear drops all frames.

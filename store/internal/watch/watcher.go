@@ -21,9 +21,9 @@ type Watcher struct {
 	backlog []*Frame
 	through uint64
 
-	// place is the watcher's index in its group's sleepers, if it is among them. It is guarded by the group's
+	// callbackIndex is the watcher's index in its group's callbacks, if it is among them. It is guarded by the group's
 	// mu.
-	place int
+	callbackIndex int
 
 	opened uint64
 	err    error // sticky
@@ -111,13 +111,13 @@ func (w *Watcher) Next() (*Frame, error) {
 	}
 }
 
-// Abreast reports whether both watchers are at the same position, so that Next would return the same frames. It
+// SamePosition reports whether both watchers are at the same position, so that Next would return the same frames. It
 // is false while either reads the history. The calling goroutine must own both.
-func (w *Watcher) Abreast(other *Watcher) bool {
+func (w *Watcher) SamePosition(other *Watcher) bool {
 	return w.linked() && other.linked() && w.at == other.at && w.through == other.through
 }
 
-// SkipTo advances w past the frames that other has returned since the two were Abreast. The calling goroutine
+// SkipTo advances w past the frames that other has returned since SamePosition was true. The calling goroutine
 // must own both.
 func (w *Watcher) SkipTo(other *Watcher) {
 	w.at, w.through, w.err = other.at, other.through, other.err
@@ -169,12 +169,12 @@ func (w *Watcher) Ready() <-chan struct{} {
 func (w *Watcher) Notify(wake func()) {
 	if g := w.group; w.at != nil {
 		g.mu.Lock()
-		asleep := w.at.frame.Load() == nil // checked under g.mu, for the same reason as in Ready
-		if asleep {
-			w.place, g.sleepers = len(g.sleepers), append(g.sleepers, sleeper{w, wake})
+		registered := w.at.frame.Load() == nil // checked under g.mu, for the same reason as in Ready
+		if registered {
+			w.callbackIndex, g.callbacks = len(g.callbacks), append(g.callbacks, callback{w, wake})
 		}
 		g.mu.Unlock()
-		if asleep {
+		if registered {
 			return
 		}
 	}
