@@ -41,7 +41,7 @@ func (l *listener) run() {
 	var queue backlog
 	var abandoned abandonments
 	for {
-		if l.sockets != nil && abandoned.burst(time.Now(), l.srv.overload.abandoned.Load()) && l.cpu.short(time.Now()) {
+		if l.sockets != nil && abandoned.burst(time.Now(), l.srv.overload.abandoned.Load()) && l.cpu.saturated(time.Now()) {
 			(&lobby{l: l, sockets: l.sockets, bySource: map[netip.Addr]int{}}).run()
 			abandoned = abandonments{time.Now(), l.srv.overload.abandoned.Load()}
 		}

@@ -14,8 +14,8 @@ const (
 	// healthCheckProtocol marks a health check over TLS, whose request is not visible before the handshake.
 	// The client offers it by ALPN, beside the protocol that it speaks.
 	healthCheckProtocol = "trivet-health"
-	// lobbyPatience is how long a connection may wait in a full lobby before it is closed.
-	lobbyPatience = 2 * time.Second
+	// maxLobbyWait is how long a connection may wait in a full lobby before it is closed.
+	maxLobbyWait = 2 * time.Second
 	// peekBytes is how much of a new connection's data is examined. It is enough for a TLS ClientHello.
 	peekBytes = 2048
 )
@@ -53,24 +53,52 @@ type arrival struct {
 	fd   int
 	from netip.Addr
 	at   time.Time
-	// known is set once the first bytes were examined, or none have arrived within StaleAfter.
-	known bool
+	// examined is set once the first bytes were seen, or none have arrived within StaleAfter.
+	examined bool
+}
+
+// interval is one paceInterval, over which the CPU and the outcomes of requests are measured.
+type interval struct {
+	began  time.Time
+	slept  time.Duration // how long its ticks would have taken with an idle CPU
+	before outcomes      // the counts when it began
+	// admittedLoneSource is set once it has admitted a connection that was the only one from its address.
+	admittedLoneSource bool
+}
+
+// window is one overloadWindow, at whose end the lobby decides whether it is still needed.
+type window struct {
+	ends            time.Time
+	abandonedBefore int64 // overload.abandoned when it began
+	cpuWasSaturated bool
+}
+
+// overloaded reports whether the window had both signs of overload, given the current overload.abandoned.
+func (w window) overloaded(abandoned int64) bool {
+	return w.cpuWasSaturated && abandoned-w.abandonedBefore >= overloadAbandoned
+}
+
+// admission is the state of one run of a lobby.
+type admission struct {
+	interval interval
+	window   window
+	rate     pace
+	// credit is the number of connections that may be admitted now. It is 0 until the first interval has
+	// measured the CPU.
+	credit pace
 }
 
 // run serves the listener until the overload is over or the listener is closed.
 func (b *lobby) run() {
 	srv := b.l.srv
-	signs := &srv.overload
-	signs.lobbies.Add(1)
-	defer signs.lobbies.Add(-1)
-	var (
-		rate, credit      = unpaced, pace(0) // no credit until the first interval has measured the CPU
-		began, slept      = time.Now(), time.Duration(0)
-		before            = signs.outcomes()
-		abandoned, review = signs.abandoned.Load(), began.Add(overloadWindow)
-		wasShort          = false // whether the CPU was short since abandoned was read
-		loneSourceIsNext  = true
-	)
+	srv.overload.lobbies.Add(1)
+	defer srv.overload.lobbies.Add(-1)
+	start := time.Now()
+	a := admission{
+		interval: interval{began: start, before: srv.overload.outcomes()},
+		window:   window{ends: start.Add(overloadWindow), abandonedBefore: srv.overload.abandoned.Load()},
+		rate:     unpaced,
+	}
 	for {
 		select {
 		case <-b.l.closed:
@@ -80,48 +108,61 @@ func (b *lobby) run() {
 		}
 		b.fill(time.Now())
 		now := time.Now()
-		if took := now.Sub(began); took >= paceInterval {
-			after, short := signs.outcomes(), shortOfCPU(slept, took)
-			ended := after.since(before)
-			b.churn.endInterval(ended)
-			rate, wasShort = rate.next(short && b.churn.matters(len(b.waiting)), ended), wasShort || short
-			b.dropAbandoned(now)
-			if now.After(review) {
-				n := signs.abandoned.Load()
-				if !wasShort || n-abandoned < overloadAbandoned {
-					b.remove(func(int) bool { return true }, b.admit)
-					return
-				}
-				abandoned, review, wasShort = n, now.Add(overloadWindow), false
+		if now.Sub(a.interval.began) >= paceInterval {
+			if overloaded := b.endInterval(&a, now); !overloaded {
+				b.remove(func(int) bool { return true }, b.admit)
+				return
 			}
-			credit = min(credit+rate, max(rate, 1))
-			began, slept, before, loneSourceIsNext = now, 0, after, true
 		}
 		b.remove(b.exempt(now), b.admit)
-		// Admit one connection per interval from an address that has no other waiting. Such a client is not the
-		// cause of the overload, and may be a probe or an operator.
-		if loneSourceIsNext && b.admitNewest(1, func(a arrival) bool { return b.bySource[a.from] == 1 }) > 0 {
-			loneSourceIsNext = false
+		if !a.interval.admittedLoneSource {
+			a.interval.admittedLoneSource = b.admitNewest(1, b.isLoneSource) > 0
 		}
-		credit -= pace(b.admitNewest(int(credit), func(arrival) bool { return true }))
-		if rate < unpaced && len(b.waiting) > overloadAbandoned {
+		a.credit -= pace(b.admitNewest(int(a.credit), func(arrival) bool { return true }))
+		if delaysMany := a.rate < unpaced && len(b.waiting) > overloadAbandoned; delaysMany {
 			srv.overloadWarning.Do(func() {
 				srv.cfg.Logger.Warn("this member is short of CPU and clients are timing out; new connections wait until open ones are served promptly")
 			})
 		}
 		tick()
-		slept += lobbyTick
+		a.interval.slept += lobbyTick
 	}
 }
+
+// endInterval adjusts the pace, drops abandoned connections and begins the next interval. It reports whether the
+// overload continues.
+func (b *lobby) endInterval(a *admission, now time.Time) (overloaded bool) {
+	signs := &b.l.srv.overload
+	counts, saturated := signs.outcomes(), cpuSaturated(a.interval.slept, now.Sub(a.interval.began))
+	ended := counts.since(a.interval.before)
+	b.churn.endInterval(ended)
+	a.rate = a.rate.next(saturated && b.churn.matters(len(b.waiting)), ended)
+	a.credit = min(a.credit+a.rate, max(a.rate, 1))
+	a.interval = interval{began: now, before: counts}
+	a.window.cpuWasSaturated = a.window.cpuWasSaturated || saturated
+	b.dropAbandoned(now)
+	if now.After(a.window.ends) {
+		abandoned := signs.abandoned.Load()
+		if !a.window.overloaded(abandoned) {
+			return false
+		}
+		a.window = window{ends: now.Add(overloadWindow), abandonedBefore: abandoned}
+	}
+	return true
+}
+
+// isLoneSource reports whether no other connection from the same address is waiting. Such a client is not the
+// cause of the overload, and may be a probe or an operator, so one is admitted per interval regardless of the pace.
+func (b *lobby) isLoneSource(a arrival) bool { return b.bySource[a.from] == 1 }
 
 // fill accepts the queued connections. If the lobby is full, they stay in the kernel's queue.
 func (b *lobby) fill(now time.Time) {
 	srv := b.l.srv
-	most := max(srv.cfg.MaxConns/2, 1)
-	if len(b.waiting) >= most {
-		b.remove(func(i int) bool { return now.Sub(b.waiting[i].at) >= lobbyPatience }, b.drop)
+	capacity := max(srv.cfg.MaxConns/2, 1)
+	if len(b.waiting) >= capacity {
+		b.remove(func(i int) bool { return now.Sub(b.waiting[i].at) >= maxLobbyWait }, b.drop)
 	}
-	for len(b.waiting) < most {
+	for len(b.waiting) < capacity {
 		select {
 		case srv.connSlots <- struct{}{}:
 		default:
@@ -142,11 +183,11 @@ func (b *lobby) fill(now time.Time) {
 func (b *lobby) exempt(now time.Time) func(i int) bool {
 	return func(i int) bool {
 		a := &b.waiting[i]
-		if a.known {
+		if a.examined {
 			return false
 		}
 		first := b.sockets.peek(a.fd, b.peeked[:])
-		a.known = len(first) > 0 || now.Sub(a.at) >= StaleAfter
+		a.examined = len(first) > 0 || now.Sub(a.at) >= StaleAfter
 		return len(first) > 0 && !beginsShortRequest(first, b.l.srv.cfg.IsShort)
 	}
 }

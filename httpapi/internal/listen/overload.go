@@ -12,13 +12,13 @@ import (
 // handshake, which leaves no CPU for responses. Rejecting the excess with 429 does not help enough: it costs a
 // third as much as serving it.
 //
-// So while clients give up and the member is short of CPU, new connections wait in a lobby (lobby.go), where
+// So while clients give up and the CPU is saturated, new connections wait in a lobby (lobby.go), where
 // they cost three system calls. They are admitted as fast as the open ones still get prompt responses. That
 // lets the member recover. To sustain its peak throughput, callers or a load balancer must limit their
 // concurrent requests.
 
 const (
-	// The lobby is used while the CPU is short and clients abandon at least overloadAbandoned requests or
+	// The lobby is used while the CPU is saturated and clients abandon at least overloadAbandoned requests or
 	// connections per overloadWindow.
 	overloadAbandoned = 16
 	overloadWindow    = time.Second
@@ -96,9 +96,9 @@ func tick() {
 	runtime.Gosched() // a goroutine that a timer wakes runs ahead of the others, so yield to measure the run queue
 }
 
-// shortOfCPU reports whether ticks that should have taken slept took so much longer that the CPU must be
+// cpuSaturated reports whether ticks that should have taken slept took so much longer that the CPU must be
 // saturated.
-func shortOfCPU(slept, took time.Duration) bool { return slept < took*3/4 }
+func cpuSaturated(slept, took time.Duration) bool { return slept < took*3/4 }
 
 // cpuProbe measures the CPU in the background, so that no connection waits for the result. It belongs to
 // one listener.
@@ -107,12 +107,12 @@ type cpuProbe struct {
 	took  atomic.Int64 // zero until the measurement has ended
 }
 
-// short reports whether the latest measurement is recent and found the CPU saturated, and starts the next one.
-// While a measurement is still running, short reports whether it is already overdue.
-func (p *cpuProbe) short(now time.Time) bool {
+// saturated reports whether the latest measurement is recent and found the CPU saturated, and starts the next one.
+// While a measurement is still running, it reports whether it is already overdue.
+func (p *cpuProbe) saturated(now time.Time) bool {
 	age, took := now.Sub(p.began), time.Duration(p.took.Load())
 	if took == 0 && !p.began.IsZero() {
-		return shortOfCPU(paceInterval, age)
+		return cpuSaturated(paceInterval, age)
 	}
 	p.began = now
 	p.took.Store(0)
@@ -122,7 +122,7 @@ func (p *cpuProbe) short(now time.Time) bool {
 		}
 		p.took.Store(int64(time.Since(now)))
 	}()
-	return shortOfCPU(paceInterval, took) && age-took < overloadWindow
+	return cpuSaturated(paceInterval, took) && age-took < overloadWindow
 }
 
 // churn counts the new connections and the delivered responses of about the last overloadWindow.
@@ -146,13 +146,13 @@ type pace float64
 // unpaced admits every connection.
 const unpaced pace = 1 << 20
 
-// next returns the pace after an interval. short says whether the CPU was saturated in it while new connections
-// were a large part of the load. Slow responses lower the pace only in that case: during an election or with a
-// slow disk, delaying connections would not help.
-func (p pace) next(short bool, o outcomes) pace {
+// next returns the pace after an interval. overloaded says whether the CPU was saturated in it while new
+// connections were a large part of the load. Slow responses lower the pace only in that case: during an election
+// or with a slow disk, delaying connections would not help.
+func (p pace) next(overloaded bool, o outcomes) pace {
 	finished := pace(o.finished)
 	switch {
-	case !short:
+	case !overloaded:
 		return min(2*p+1, unpaced)
 	case 2*o.slow > o.finished || 10*o.wasted > o.finished:
 		return max(min(p, finished)/2, minPace)

@@ -226,10 +226,10 @@ func TestClientDisconnectsDoNotThrottleAdmissionWithoutACPUShortage(t *testing.T
 func TestOnlyARecentMeasurementShowsAShortageOfCPU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Second) // for the next measurement
-		for age, short := range map[time.Duration]bool{3 * paceInterval: true, time.Minute: false} {
+		for age, saturated := range map[time.Duration]bool{3 * paceInterval: true, time.Minute: false} {
 			p := cpuProbe{began: time.Now().Add(-age)}
 			p.took.Store(int64(2 * paceInterval))
-			require.Equal(t, short, p.short(time.Now()))
+			require.Equal(t, saturated, p.saturated(time.Now()))
 		}
 	})
 }
