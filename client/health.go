@@ -29,23 +29,26 @@ var errFailover = errors.New("member is unavailable; switching to a healthy one"
 
 // noteFailure updates the health of a member, and of the connection to it, after a failed attempt.
 func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error, took time.Duration) {
-	ended := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
+	contextEnded := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
+	canceled := contextEnded && timeLeft(ctx) > 0
+	longPollTimedOut := r.checkInterval > 0 && (contextEnded || e.timedOut())
+	timedOutEarly := contextEnded && took < failover.MinStall || e.timedOut() && took < failover.MinSlow
 	switch {
-	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkInterval > 0 && (ended || e.timedOut()):
+	case errors.Is(e, h1.ErrTooLarge), canceled, longPollTimedOut:
 		// These do not indicate a faulty member: a response over the caller's size limit, cancellation by the
 		// caller, or the timeout of a request that is expected to be slow, such as a long poll.
-	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
+	case timedOutEarly:
 		c.members.Doubt(n) // the deadline may have been too short for any member
-	case e.timedOut(), e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining", e.Code == "no_leader":
+	case e.indicatesFaultyMember():
 		state := failover.NotReady
 		if e.Code == codeUnavailable {
 			state = failover.Silent
 		}
 		// Drop the connections, unless the member responded and a new connection would reach the same member.
 		// Reconnecting would then only add TLS handshakes to its load.
-		if responds := e.Code == codeTimeout || e.Code == "not_fresh" || e.Code == "no_leader"; !responds || !c.members.Direct(n) {
+		if !e.memberResponded() || !c.members.Direct(n) {
 			r.link.RetireGroup()
-			if conn := r.sharedConn; conn != nil && (errors.Is(e, errFailover) || errors.Is(e, errSlow) || e.Code == "no_leader") {
+			if conn := r.sharedConn; conn != nil && e.stallsSharedConn() {
 				_ = c.background(func() { conn.Close() }) // in the background, because closing a TLS connection may block
 			}
 		}
@@ -57,6 +60,25 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 // timedOut reports whether the attempt timed out, at the client or at the member.
 func (e *Error) timedOut() bool {
 	return e.Code == codeTimeout || e.Code == "not_fresh" || errors.Is(e, errSlow)
+}
+
+// indicatesFaultyMember reports whether another member might not have failed in this way.
+func (e *Error) indicatesFaultyMember() bool {
+	switch e.Code {
+	case codeUnavailable, codeBadResponse, codeWrongCluster, "draining", "no_leader":
+		return true
+	}
+	return e.timedOut()
+}
+
+// memberResponded reports whether the member itself responded that it could not serve the request for now.
+func (e *Error) memberResponded() bool {
+	return e.Code == codeTimeout || e.Code == "not_fresh" || e.Code == "no_leader"
+}
+
+// stallsSharedConn reports whether the other requests on the attempt's connection are likely to be stuck too.
+func (e *Error) stallsSharedConn() bool {
+	return errors.Is(e, errFailover) || errors.Is(e, errSlow) || e.Code == "no_leader"
 }
 
 // noteResponder records which member a request's connection leads to.
