@@ -51,8 +51,8 @@ func (c *call) stampAndPropose(command *trivetpb.Command) (*trivetpb.Result, *tr
 	return c.authorizeAndPropose(c.stamp(command))
 }
 
-// proposeFor is like stampAndPropose, but returns the part of the result that get extracts. It fails if the
-// result is of another type.
+// proposeFor proposes a single command, with the guards and the identity of the request, and returns the part of
+// the result that get extracts. It returns a problem if the command fails, or if the result is of another type.
 func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb.Command) (*R, *trivetpb.Problem) {
 	result, p := c.stampAndPropose(command)
 	if p != nil {
@@ -64,7 +64,8 @@ func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb
 	return get(result), nil
 }
 
-// authorizeAndPropose is stampAndPropose for a command that already has its guards and identity.
+// authorizeAndPropose checks the caller's permission for a command, and proposes it. The command must already have
+// its guards and identity. It returns a problem if the check or the proposal fails, or if the result has one.
 func (c *call) authorizeAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return nil, p

@@ -506,16 +506,18 @@ func (v *View) writeAPITokens(out *recordWriter) {
 func (in *nonKeyReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()):
-		return "a token has a field that is not known"
-	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens || m.Certificate != "" && in.rest.settings.Level < levelCertificates,
+		return "a token has an unknown field"
+	case in.rest.settings.Level < LevelTokens || m.Certificate != "" && in.rest.settings.Level < levelCertificates,
 		hasNamedRules(m) && in.rest.settings.Level < levelNamedRules:
-		return "a token, of which the state knows nothing"
+		return "a token requires a higher feature level than the snapshot's"
+	case !in.rest.hadAPITokens:
+		return "there is a token, but the snapshot's header says that there has never been one"
 	case checkAPIToken(m) != nil || m.Id != access.IDOf(m.Hash) || len(m.UsedBy) > maxUsedByBytes || (len(m.UsedBy) > 0 && !m.Join):
-		return "a token"
+		return "a token has invalid settings, or its ID does not match its hash"
 	case m.Id <= in.lastAPIToken:
-		return "a token's id is not after the one before"
+		return "the tokens are not in the order of their IDs"
 	case m.CreatedMs > in.rest.clockMS || !in.validDeadline(m.DeadlineMs, MaxTTLMS):
-		return "a token's times"
+		return "a token's creation time or deadline is invalid"
 	case in.rest.apiTokens.len() >= maxAPITokens:
 		return "there are too many tokens"
 	}

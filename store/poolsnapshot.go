@@ -38,19 +38,19 @@ func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 	s := m.GetSettings()
 	switch {
 	case m == nil || s == nil || validate.HasUnknown(m) || validate.HasUnknown(s):
-		return "a pool has a field that is not known"
+		return "a pool has an unknown field"
 	case in.rest.settings.Level < levelPools:
-		return "a pool, of which the state's level knows nothing"
+		return "a pool requires a higher feature level than the snapshot's"
 	case checkPoolPut(s, longestTTL(in.rest.settings.Level)) != nil || s.Partitions == 0 || s.TtlMs == 0 || s.Moves == 0 || s.SettleMs == nil || s.HandoverMs == 0:
-		return "a pool's settings"
+		return "a pool's settings are invalid"
 	case keyString(s.Name) <= in.lastPool:
-		return "a pool's name is not after the one before"
+		return "the pools are not in the order of their names"
 	case len(m.Owners) != int(s.Partitions) || len(m.Tokens) != len(m.Owners) || len(m.Deadlines) != len(m.Owners):
-		return "a pool's partitions"
+		return "a pool's owners, tokens or deadlines do not match its number of partitions"
 	case in.rest.pools.len() >= maxPools || in.rest.partitions+len(m.Owners) > maxTotalPartitions:
 		return "there are too many pools"
 	case !in.token(m.Id) || !in.validDeadline(m.BalanceMs, MaxSettleMS):
-		return "a pool's id or deadline"
+		return "a pool's ID or deadline is invalid"
 	}
 	p := newPool(keyString(s.Name), m.Id, poolSettings(s, PoolSettings{}))
 	p.balanceMS, p.balancing = m.BalanceMs, m.Balancing
@@ -58,9 +58,9 @@ func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 		x := partitions.Ownership{Owner: m.Owners[i], Token: m.Tokens[i], DeadlineMS: m.Deadlines[i]}
 		switch {
 		case x.Owner == 0 && x != (partitions.Ownership{}):
-			return "a partition of nobody has a token or a deadline"
+			return "a partition without an owner has a token or a deadline"
 		case x.Owner != 0 && !in.token(x.Token), !in.validDeadline(x.DeadlineMS, MaxHandoverMS):
-			return "a partition's token or deadline"
+			return "a partition's token or deadline is invalid"
 		}
 		p.parts[i] = x
 		p.sum += p.hashOf(i, x)
@@ -84,7 +84,7 @@ func (in *nonKeyReader) token(token uint64) bool {
 func (in *nonKeyReader) addInstance(m *trivetpb.SnapshotInstance) string {
 	p := in.pool
 	if p == nil || m == nil || validate.HasUnknown(m) {
-		return "an instance is of no pool, or has a field that is not known"
+		return "an instance belongs to no pool, or has an unknown field"
 	}
 	is := instance{
 		id: keyString(m.Id), address: keyString(m.Address), zone: keyString(m.Zone), weight: m.Weight,
@@ -96,15 +96,15 @@ func (in *nonKeyReader) addInstance(m *trivetpb.SnapshotInstance) string {
 	l, ok := in.rest.leases.get(m.Lease)
 	switch {
 	case checkPoolJoin(&trivetpb.PoolJoin{Pool: keyBytes(p.name), Id: m.Id, Address: m.Address, Zone: m.Zone, Weight: m.Weight}) != nil:
-		return "an instance's id, address, weight or zone"
+		return "an instance's ID, address, weight or zone is invalid"
 	case sameID || sameAddress || m.Token <= last || !in.token(m.Token):
-		return "an instance is there twice, or its token is not after the one before"
+		return "an instance is a duplicate, or is not in the order of tokens"
 	case m.HandoverMs < MinHandoverMS || m.HandoverMs > MaxHandoverMS:
-		return "an instance's handover"
+		return "an instance's handover is invalid"
 	case btreeOf(p.instances).Len() >= maxPoolInstances || in.rest.exceeds(sharedInstances, 0):
 		return "there are too many instances"
 	case !ok || l.pool != p.name || l.instance != 0:
-		return "an instance's lease is not the instance's"
+		return "an instance's lease is missing, or does not belong to it"
 	}
 	in.rest.totals.rest -= l.hash(m.Lease)
 	l.instance = m.Token
