@@ -48,14 +48,22 @@ func modelEvict(state map[string]Item, match func(key string) bool, revision, ne
 
 func anyKey(string) bool { return true }
 
-// fit evicts for a command that has turned the present state into after, and reports whether the result fits.
-func (m *model) fit(after map[string]Item) bool {
+// fit evicts for a command that has turned the present state into after, and returns a problem if the result does
+// not fit.
+func (m *model) fit(after map[string]Item) *trivetpb.Problem {
 	quota := m.settings.QuotaBytes
 	fits := func(size func(map[string]Item) uint64, limit uint64) bool {
 		needed := beyond(size(after), max(limit, size(m.present())))
 		return modelEvict(after, anyKey, m.revision, needed) >= needed
 	}
-	return quota == 0 || fits(evictableBytesOf, quota/4) && fits(bytesOf, quota)
+	switch {
+	case quota == 0:
+	case !fits(evictableBytesOf, quota/4):
+		return &trivetpb.Problem{Code: trivetpb.Code_QUOTA_EXCEEDED, Limit: quota / 4}
+	case !fits(bytesOf, quota):
+		return &trivetpb.Problem{Code: trivetpb.Code_QUOTA_EXCEEDED}
+	}
+	return nil
 }
 
 // excess returns what the next Expire has to evict.

@@ -114,8 +114,10 @@ func (m *model) execute(c *trivetpb.Command) *trivetpb.Result {
 	} else {
 		r = work.plain(c)
 	}
-	if r.Problem == nil && !m.fit(work.state) {
-		r = fail(trivetpb.Code_QUOTA_EXCEEDED)
+	if r.Problem == nil {
+		if p := m.fit(work.state); p != nil {
+			r = &trivetpb.Result{Problem: p}
+		}
 	}
 	if r.Problem != nil {
 		return r

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -110,10 +111,10 @@ func TestEveryTruncatedBitFlippedOrExtendedSnapshotIsRefused(t *testing.T) {
 	require.Equal(t, raw, rawRecords(t, view(t, s, 0)))
 
 	newer := bytes.Clone(file)
-	newer[8] = 9
+	newer[8] = byte(formatOf(Level) + 1)
 	err := s.Restore(bytes.NewReader(newer))
 	require.ErrorIs(t, err, ErrSnapshotVersion)
-	require.ErrorContains(t, err, "format 9")
+	require.ErrorContains(t, err, fmt.Sprint("format ", newer[8]))
 	broken := errors.New("connection lost")
 	err = s.Restore(io.MultiReader(bytes.NewReader(file[:50]), iotest.ErrReader(broken)))
 	require.ErrorIs(t, err, broken, "not the snapshot's fault")
