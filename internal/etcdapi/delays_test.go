@@ -117,7 +117,10 @@ func startFlakyCluster(t *testing.T, r *random) (members []Node) {
 				return &delayedConn{c, func() {
 					time.Sleep(r.delay() / 50)
 					if cut := cutOff.Load(); cut.address == p.Addr || cut.address == address {
-						time.Sleep(time.Until(cut.until))
+						select {
+						case <-time.After(time.Until(cut.until)):
+						case <-t.Context().Done(): // closing a real connection also interrupts its reads
+						}
 					}
 				}}, err
 			},
