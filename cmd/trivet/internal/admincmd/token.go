@@ -516,7 +516,7 @@ directory.`,
 			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: save this token in a file for --token-file, or as \"token\" in your --certs directory")
 		}
 		if !active {
-			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the token is not active yet: the member must be running, and all members must support tokens")
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the token is not active yet: the member must be running, and its cluster must have a leader")
 		}
 		return nil
 	})
