@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -44,6 +45,10 @@ var shortScripts = []string{"doctor", "documents", "get_put", "index", "quota", 
 // TRIVET_ENDPOINTS and N1 to N3, so each uses its own keys. Scripts about serve and dev start their own
 // processes. scriptCommands extends testscript's commands.
 func TestScripts(t *testing.T) {
+	// Under nohup, the scripts' shells would inherit an ignored SIGHUP, which they cannot trap.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	ports := testports.Block(t)
 	// The scripts expect no election and no compaction, however slow the machine is.
 	steady := append(os.Environ(), "TRIVET_TIMING=wan", "TRIVET_HISTORY=1h")
