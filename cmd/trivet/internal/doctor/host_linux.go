@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"trivet/internal/cgroups"
 	"trivet/internal/manual"
 	"trivet/internal/memlimit"
 	"trivet/internal/sizing"
@@ -61,16 +62,6 @@ func (m machine) pressure() (findings []Finding) {
 	return findings
 }
 
-// cgroup returns the directory of the process' control group (version 2); "" if it has none.
-func (m machine) cgroup(pid int) string {
-	for line := range strings.Lines(m.read("proc", pidOrSelf(pid), "cgroup")) {
-		if path, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
-			return filepath.Join("sys/fs/cgroup", path)
-		}
-	}
-	return ""
-}
-
 func pidOrSelf(pid int) string {
 	if pid == 0 {
 		return "self"
@@ -80,7 +71,11 @@ func pidOrSelf(pid int) string {
 
 // throttling reports how often the member exhausted its CPU quota.
 func (m machine) throttling(pid int) []Finding {
-	stat := numbers(m.read(m.cgroup(pid), "cpu.stat"))
+	groups := cgroups.Of(os.DirFS(m.root), pidOrSelf(pid), "cpu")
+	if len(groups) == 0 {
+		return nil
+	}
+	stat := numbers(groups[0].Read("cpu.stat"))
 	if stat["nr_periods"] == 0 {
 		return nil
 	}
