@@ -24,7 +24,7 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	if err := os.MkdirAll(path, perm); err != nil { // unlike Mkdir, it tolerates a concurrent creation
 		return err
 	}
-	return syncDir(parent)
+	return syncDirIfSupported(parent)
 }
 
 func isDir(path string) bool {
@@ -32,8 +32,9 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// syncDir makes the entries of a directory durable, if the file system supports that.
-func syncDir(path string) error {
+// SyncDir makes the entries of a directory durable. It fails if the file system cannot sync a directory, and does
+// nothing on Windows.
+func SyncDir(path string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
@@ -42,7 +43,11 @@ func syncDir(path string) error {
 		return err
 	}
 	defer dir.Close()
-	err = fsync(dir)
+	return fsync(dir)
+}
+
+func syncDirIfSupported(path string) error {
+	err := SyncDir(path)
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}

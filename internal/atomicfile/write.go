@@ -74,7 +74,7 @@ func WriteFunc(path string, opts Options, fill func(*os.File) error) error {
 		_ = os.Remove(f.Name())
 		return err
 	}
-	return syncDir(dir)
+	return syncDirIfSupported(dir)
 }
 
 // renameExclusive renames a file unless the new name exists.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/raftnode/internal/disk"
+	"trivet/internal/atomicfile"
 )
 
 // Sink is a snapshot being written. It is not safe for concurrent use, and must be ended with Close or Cancel.
@@ -24,7 +24,7 @@ type Sink struct {
 }
 
 // Tests replace these to observe the order of syncs.
-var syncFile, syncDir = (*os.File).Sync, disk.SyncDir
+var syncFile, syncDir = (*os.File).Sync, atomicfile.SyncDir
 
 var errCancelled = errors.New("the snapshot was cancelled")
 

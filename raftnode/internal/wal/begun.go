@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/raftnode/internal/disk"
+	"trivet/internal/atomicfile"
 )
 
 // begunSegment records the newest segment that is known to have a durable batch.
@@ -83,7 +83,7 @@ func (l *Log) AcceptLoss() error {
 	if err := os.Rename(l.begun.lostPath, l.begun.lostPath+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := disk.SyncDir(l.dir); err != nil { // if a crash undid the rename, the next Open would overwrite the file
+	if err := atomicfile.SyncDir(l.dir); err != nil { // if a crash undid the rename, the next Open would overwrite the file
 		return err
 	}
 	if err := l.Set(keyBegunSegment, nil); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/raftnode/internal/disk"
+	"trivet/internal/atomicfile"
 )
 
 // segmentFiles provides segment files with cheaper syncs than raft-wal's, which dominate the cost of a small
@@ -191,7 +191,7 @@ func (f *preparedFile) Sync() error {
 		return err
 	}
 	// Sync the directory for an existing file too: its creator may have died before the first sync.
-	if err := disk.SyncDir(f.dir); err != nil {
+	if err := atomicfile.SyncDir(f.dir); err != nil {
 		return err
 	}
 	f.wholeSynced = true
