@@ -9,9 +9,13 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"trivet/cmd/trivet/internal/logqueue"
 )
+
+// IsTerminal reports whether the file is a terminal.
+func IsTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
 // TerminalOf returns the terminal behind a stream, nil if there is none.
 func TerminalOf(stream any) *os.File {

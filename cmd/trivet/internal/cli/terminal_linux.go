@@ -6,12 +6,6 @@ import (
 	"unsafe"
 )
 
-// IsTerminal reports whether the file is a terminal.
-func IsTerminal(f *os.File) bool {
-	var settings syscall.Termios
-	return terminalControl(f, syscall.TCGETS, unsafe.Pointer(&settings)) == nil
-}
-
 // Foreground returns the foreground process group of the terminal.
 func Foreground(tty *os.File) (group int, err error) {
 	var id int32
