@@ -10,20 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The buckets cover all durations, without gaps or overlap.
-func TestHistogramBucketsHaveNoGapsOrOverlap(t *testing.T) {
-	last := bucketOf(math.MaxInt64)
-	require.Less(t, last, len(Histogram{}.buckets))
-	for b := 0; b < last; b++ {
-		most := bucketUpperBound(b)
-		require.Equal(t, b, bucketOf(most))
-		require.Equal(t, b+1, bucketOf(most+1))
-	}
-	require.Equal(t, time.Duration(math.MaxInt64), bucketUpperBound(last))
-	require.Equal(t, 0, bucketOf(-1))
+func TestHistogramRecordsEveryDuration(t *testing.T) {
+	var h Histogram
+	h.Add(-1)
+	h.Add(math.MaxInt64)
+	require.Zero(t, h.Quantile(0.5))
+	require.EqualValues(t, math.MaxInt64, h.Quantile(1))
 }
 
-// A quantile is never below the exact one, and exceeds it by at most one part in subBuckets.
+// A quantile is never below the exact one, and exceeds it by at most 1%.
 func TestHistogramQuantilesAreWithinTheErrorBound(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var a, b Histogram
@@ -39,11 +34,11 @@ func TestHistogramQuantilesAreWithinTheErrorBound(t *testing.T) {
 	}
 	a.Merge(&b)
 	slices.Sort(all)
-	for _, part := range []float64{0, 0.01, 0.5, 0.95, 0.99, 0.999, 1} {
+	for _, part := range []float64{0.00001, 0.01, 0.5, 0.95, 0.99, 0.999, 1} {
 		want := all[max(int(part*float64(len(all))+0.5), 1)-1]
 		got := a.Quantile(part)
 		require.GreaterOrEqual(t, got, want, part)
-		require.LessOrEqual(t, got, want+want/subBuckets+1, part)
+		require.LessOrEqual(t, got, want+want/100+1, part)
 	}
 	require.Equal(t, all[len(all)-1], a.Max)
 	require.Equal(t, a.Max, a.Quantile(1))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"trivet/bench/internal/load"
+	"trivet/internal/histogram"
 )
 
 // latencyLimitMS is the p99 below which a rate counts as sustained.
@@ -52,7 +53,9 @@ func (t *tally) add(r *load.Result, before, after usage) {
 
 func (t *tally) point(rate int) point {
 	r := &t.Result
-	all, failed := r.Reads, int(r.Failures.Count)+r.Dropped
+	failed := int(r.Failures.Count) + r.Dropped
+	var all histogram.Histogram
+	all.Merge(&r.Reads)
 	all.Merge(&r.Writes)
 	for range failed {
 		all.Add(requestTimeout)
