@@ -107,10 +107,10 @@ func (c *call) end() {
 	if c.conn != nil {
 		c.conn.EndRequest(c.r, c.start, c.took, c.short())
 	}
-	trace := request.ParseTrace(c.r.Header)
-	c.srv.metrics.http.countRequest(c, trace)
+	parent := parentSpan(c.r.Header)
+	c.srv.metrics.http.countRequest(c, parent)
 	c.srv.activity.count(c)
-	c.report(trace)
+	c.report(parent)
 	if c.deadline != nil {
 		c.cancel()
 	}

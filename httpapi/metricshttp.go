@@ -6,8 +6,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"trivet/httpapi/internal/request"
+	"go.opentelemetry.io/otel/trace"
 )
 
 // httpMetrics counts requests and connections. Clients cannot choose label values, because every new series
@@ -177,7 +176,7 @@ func (m *httpMetrics) route(rs *resource) *routeMetrics {
 
 // countRequest counts a completed request. Its status is 0 if no response was started. A watch counts its own bytes
 // as it sends them.
-func (m *httpMetrics) countRequest(c *call, trace request.Trace) {
+func (m *httpMetrics) countRequest(c *call, parent trace.SpanContext) {
 	r := m.none
 	if c.resource != nil {
 		r = m.routes[c.resource]
@@ -192,7 +191,7 @@ func (m *httpMetrics) countRequest(c *call, trace request.Trace) {
 	}
 	counter.(prometheus.Counter).Inc()
 	if mm.seconds != nil {
-		observe(mm.seconds(), c.took, trace)
+		observe(mm.seconds(), c.took, parent)
 	}
 	if c.bytesIn > 0 {
 		r.in.Add(float64(c.bytesIn))

@@ -1,13 +1,15 @@
 package httpapi
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 
 	"trivet/httpapi/internal/request"
 )
@@ -29,10 +31,20 @@ type Span struct {
 // SpanSink receives spans. Add must not block, and must be safe for concurrent use.
 type SpanSink interface{ Add(Span) }
 
+// parentSpan returns the caller's span. It is invalid if the header is missing, repeated or malformed.
+func parentSpan(h http.Header) trace.SpanContext {
+	values := h["Traceparent"]
+	if len(values) != 1 {
+		return trace.SpanContext{}
+	}
+	carrier := propagation.MapCarrier{"traceparent": values[0]}
+	return trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), carrier))
+}
+
 // observe records a request's latency, with an exemplar if its trace is sampled.
-func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
-	if e, ok := o.(prometheus.ExemplarObserver); ok && t.Sampled {
-		e.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": strings.Clone(t.Trace)})
+func observe(o prometheus.Observer, took time.Duration, t trace.SpanContext) {
+	if e, ok := o.(prometheus.ExemplarObserver); ok && t.IsSampled() {
+		e.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": t.TraceID().String()})
 		return
 	}
 	o.Observe(took.Seconds())
@@ -40,19 +52,19 @@ func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 
 // report passes the request to Config.Spans if its trace is sampled. It also logs a slow request, unless the
 // request is long-running (isLongRunning) or the log's rate limit is exceeded.
-func (c *call) report(t request.Trace) {
+func (c *call) report(t trace.SpanContext) {
 	cfg := &c.srv.cfg
 	took := c.took
 	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !isLongRunning(c.resource, c.r.Method, &c.query)
-	if !slow && (!t.Sampled || cfg.Spans == nil) {
+	if !slow && (!t.IsSampled() || cfg.Spans == nil) {
 		return
 	}
 	route := noRoute
 	if c.resource != nil {
 		route = c.resource.path
 	}
-	if t.Sampled && cfg.Spans != nil {
-		cfg.Spans.Add(Span{strings.Clone(t.Trace), strings.Clone(t.Parent), c.r.Method, route, int(c.status), c.start, c.start.Add(c.took)})
+	if t.IsSampled() && cfg.Spans != nil {
+		cfg.Spans.Add(Span{t.TraceID().String(), t.SpanID().String(), c.r.Method, route, int(c.status), c.start, c.start.Add(c.took)})
 	}
 	if !slow {
 		return
@@ -63,8 +75,8 @@ func (c *call) report(t request.Trace) {
 	}
 	// Omit keys and values, which readers of the log may not be allowed to see.
 	attrs := []any{"method", c.r.Method, "route", route, "status", int(c.status), "took", took.Round(time.Millisecond), "bytes_in", c.bytesIn, "bytes_out", c.bytesOut}
-	if t.Trace != "" {
-		attrs = append(attrs, "trace", t.Trace)
+	if t.IsValid() {
+		attrs = append(attrs, "trace", t.TraceID().String())
 	}
 	if left > 0 {
 		attrs = append(attrs, slog.Uint64("not_logged", left))

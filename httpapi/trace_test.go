@@ -35,6 +35,29 @@ func TestTracedRequestsProduceSpansAndExemplars(t *testing.T) {
 	require.NotContains(t, d.do("GET", "/metrics", "").body, traceID, "the older format has no place for it")
 }
 
+func TestTraceparentHeaderParsing(t *testing.T) {
+	const parentID = "b7ad6b7169203331"
+	for value, sampled := range map[string]bool{
+		"00-" + traceID + "-" + parentID + "-01":      true,
+		"00-" + traceID + "-" + parentID + "-02":      false,
+		"01-" + traceID + "-" + parentID + "-0f-more": true,
+	} {
+		s := parentSpan(map[string][]string{"Traceparent": {value}})
+		require.Equal(t, []any{traceID, parentID, sampled}, []any{s.TraceID().String(), s.SpanID().String(), s.IsSampled()}, value)
+	}
+	for _, values := range [][]string{
+		{"00-" + traceID + "-" + parentID + "-01-more"},
+		{"ff-" + traceID + "-" + parentID + "-01"},
+		{"00-" + traceID + "-0000000000000000-01"},
+		{"00-" + strings.ToUpper(traceID) + "-" + parentID + "-01"},
+		{"00-" + traceID + "-" + parentID + "-0"},
+		{""},
+		{"00-" + traceID + "-" + parentID + "-01", "x"},
+	} {
+		require.Zero(t, parentSpan(map[string][]string{"Traceparent": values}), values)
+	}
+}
+
 func TestSlowRequestsAreLogged(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{SlowRequest: time.Nanosecond})
 	d.do("PUT", "/v1/kv/secret-key", "secret value", traced)

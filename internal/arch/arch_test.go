@@ -25,7 +25,10 @@ type layer struct {
 var impure = []string{"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand", "github.com/hashicorp/raft"}
 
 // server lists the packages that an application must not depend on by importing the client.
-var server = []string{"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"}
+var server = []string{
+	"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt",
+	"go.opentelemetry.io/otel", "go.opentelemetry.io/otel/propagation", "go.opentelemetry.io/otel/trace",
+}
 
 var layers = map[string]layer{
 	"schema": {dirs: []string{"internal/trivetpb"}},

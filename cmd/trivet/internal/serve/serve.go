@@ -90,7 +90,7 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 	go func() {
 		defer close(stopped)
 		f.stop(f.log, server, node, f.shutdownDelay)
-		<-f.endSpans()
+		f.endSpans()
 	}()
 	select {
 	case <-stopped:

@@ -1,32 +1,115 @@
 package serve
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
 
-	"trivet/cmd/trivet/internal/otlp"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+
 	"trivet/httpapi"
 )
 
-// spanSink adapts an otlp.Exporter to httpapi.SpanSink.
-type spanSink struct{ *otlp.Exporter }
+// maxQueuedSpans is the number of waiting spans beyond which new ones are dropped.
+const maxQueuedSpans = 4096
 
-func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }
-
-// exportSpans starts the span exporter, or returns nil if there is no collector. end starts a final flush and
-// returns a channel that is closed on completion. Calling end again is harmless.
-func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func() <-chan struct{}, _ error) {
-	done := make(chan struct{})
+// exportSpans starts the span exporter, or returns nil if there is no collector. end flushes the queued spans
+// for up to a second. Later calls return at once.
+func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func(), _ error) {
 	if f.otlp == "" {
-		close(done)
-		return nil, func() <-chan struct{} { return done }, nil
+		return nil, func() {}, nil
 	}
-	e, err := otlp.New(f.otlp, "trivet", f.id, log.With("node", f.id))
+	u, err := url.Parse(f.otlp)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		return nil, nil, errors.New("--otlp: expected a URL such as http://127.0.0.1:4318")
+	}
+	u.Path = cmp.Or(strings.TrimRight(u.Path, "/"), "/v1/traces")
+	shown := u.Scheme + "://" + u.Host + u.Path // without credentials or query
+
+	// The library has no option to ignore its variables. They are often set for other programs on the host, and
+	// could send their credentials to this collector, drop spans, or keep the member from starting.
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "OTEL_") {
+			os.Unsetenv(name)
+		}
+	}
+	exporter, err := otlptracehttp.New(context.Background(),
+		otlptracehttp.WithEndpointURL(shown),
+		otlptracehttp.WithHTTPClient(&http.Client{Transport: collectorTransport{u}, Timeout: 10 * time.Second}),
+		otlptracehttp.WithEncoding(otlptracehttp.EncodingJSON),
+		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: false})) // retries would hold up newer spans
 	if err != nil {
 		return nil, nil, fmt.Errorf("--otlp: %w", err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { defer close(done); e.Run(ctx) }()
-	return spanSink{e}, func() <-chan struct{} { cancel(); return done }, nil
+	provider := sdktrace.NewTracerProvider(
+		sdktrace.WithBatcher(&loggingExporter{SpanExporter: exporter, log: log.With("node", f.id, "collector", shown)},
+			sdktrace.WithMaxQueueSize(maxQueuedSpans), sdktrace.WithBatchTimeout(time.Second)),
+		sdktrace.WithResource(resource.NewSchemaless(attribute.String("service.name", "trivet"), attribute.String("service.instance.id", f.id))))
+	return spanSink{provider.Tracer("trivet")}, func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = provider.Shutdown(ctx) // the remaining spans are dropped
+	}, nil
+}
+
+// spanSink adapts a tracer to httpapi.SpanSink.
+type spanSink struct{ tracer trace.Tracer }
+
+func (k spanSink) Add(s httpapi.Span) {
+	parent := trace.SpanContextConfig{TraceFlags: trace.FlagsSampled}
+	parent.TraceID, _ = trace.TraceIDFromHex(s.TraceID) // httpapi has validated both
+	parent.SpanID, _ = trace.SpanIDFromHex(s.ParentID)
+	ctx := trace.ContextWithRemoteSpanContext(context.Background(), trace.NewSpanContext(parent))
+	_, span := k.tracer.Start(ctx, s.Method+" "+s.Route, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(s.Start),
+		trace.WithAttributes(attribute.String("http.request.method", s.Method), attribute.String("http.route", s.Route),
+			attribute.Int("http.response.status_code", s.Status)))
+	if s.Status == 0 || s.Status >= 500 {
+		span.SetStatus(codes.Error, "")
+	}
+	span.End(trace.WithTimestamp(s.End))
+}
+
+// collectorTransport sends requests to the complete URL. The library would drop its credentials and query.
+type collectorTransport struct{ url *url.URL }
+
+func (t collectorTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL = t.url
+	resp, err := http.DefaultClient.Do(r)
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		return nil, withURL.Err // omit the URL, which may contain secrets
+	}
+	return resp, err
+}
+
+// loggingExporter logs when the collector fails and when it recovers. It returns no errors, because the library's
+// global handler would print each one to standard error. The library does not call it concurrently.
+type loggingExporter struct {
+	sdktrace.SpanExporter
+	log     *slog.Logger
+	failing bool
+}
+
+func (e *loggingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	err := e.SpanExporter.ExportSpans(ctx, spans)
+	switch {
+	case err != nil && !e.failing:
+		e.log.Warn("cannot export spans; dropping them", "error", fmt.Sprintf("%.500s", err)) // it includes the response body
+	case err == nil && e.failing:
+		e.log.Info("span export has recovered")
+	}
+	e.failing = err != nil
+	return nil
 }
