@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"trivet/client/internal/failover"
+	"trivet/internal/trivetpb"
 )
 
 // Cache freshness
@@ -292,7 +293,7 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 			if err != nil {
 				return fmt.Errorf("invalid frame: %w", err)
 			}
-			if wire.kind == wireError {
+			if wire.kind == trivetpb.WatchFrame_ERROR {
 				return errors.New("stream ended with " + strconv.Quote(wire.problem.Code.Info().Name))
 			}
 			f, err := w.apply(&wire)

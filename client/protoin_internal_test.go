@@ -42,7 +42,7 @@ func TestWatchFramesAndListPagesAreDecodedFromProtobuf(t *testing.T) {
 		{Type: EventPut, Item: Item{Key: "c", Value: []byte{}, CreateRevision: 9, ModRevision: 10, Version: 2, Lease: 9 << 40}},
 	}
 	require.Equal(t, want, f.events)
-	require.Equal(t, wireChange, f.kind)
+	require.Equal(t, trivetpb.WatchFrame_CHANGE, f.kind)
 	require.EqualValues(t, 1<<50, f.revision)
 
 	page := &trivetpb.RangePage{Revision: 7, Count: 9, Next: "cursor"}
@@ -131,7 +131,7 @@ func TestDecodingManyEmptyItemsOrEventsAllocatesBoundedMemory(t *testing.T) {
 	const n = 1 << 20
 	item := []byte{1<<3 | 2, 1, 'k', 3 << 3, 1, 4 << 3, 1, 5 << 3, 1}
 	one := append([]byte{4<<3 | 2, byte(len(item))}, item...)
-	require.Len(t, one, minItemSize)
+	require.Greater(t, len(one), minEventSize)
 	event := []byte{3<<3 | 2, 7, 1<<3 | 2, 5, 1<<3 | 2, 1, 'k', 4 << 3, 1}
 	require.Len(t, event, minEventSize)
 	_, err := protoFrame(append([]byte{1 << 3, byte(trivetpb.WatchFrame_ITEMS), 2 << 3, 1}, bytes.Repeat(one, 3)...))
@@ -153,7 +153,7 @@ func TestDecodingManyEmptyItemsOrEventsAllocatesBoundedMemory(t *testing.T) {
 
 // The maximum revision has no successor. Accepting it would wrap the next revision to 0 and restart the watch.
 func TestWatchFrameWithTheMaximumRevisionIsRejected(t *testing.T) {
-	for _, kind := range []wireKind{wireChange, wireProgress, wireSynced, wireItems} {
+	for _, kind := range []trivetpb.WatchFrame_Type{trivetpb.WatchFrame_CHANGE, trivetpb.WatchFrame_PROGRESS, trivetpb.WatchFrame_SYNCED, trivetpb.WatchFrame_ITEMS} {
 		require.Error(t, (&wireFrame{kind: kind, revision: math.MaxUint64}).check())
 	}
 }
@@ -162,13 +162,13 @@ func TestWatchFrameWithTheMaximumRevisionIsRejected(t *testing.T) {
 func TestWatchProgressRevisionNeverDecreases(t *testing.T) {
 	w := &watch{next: 101, synced: true}
 	w.progress = true
-	for _, kind := range []wireKind{wireProgress, wireSynced} {
+	for _, kind := range []trivetpb.WatchFrame_Type{trivetpb.WatchFrame_PROGRESS, trivetpb.WatchFrame_SYNCED} {
 		f, err := w.apply(&wireFrame{kind: kind, revision: 95})
 		require.NoError(t, err)
 		require.Equal(t, WatchFrame{Kind: FrameProgress, Revision: 100}, f)
 		require.EqualValues(t, 101, w.next)
 	}
-	f, err := w.apply(&wireFrame{kind: wireProgress, revision: 120})
+	f, err := w.apply(&wireFrame{kind: trivetpb.WatchFrame_PROGRESS, revision: 120})
 	require.NoError(t, err)
 	require.EqualValues(t, 120, f.Revision)
 }

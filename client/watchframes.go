@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"sync"
 
 	"trivet/internal/trivetpb"
@@ -15,7 +16,7 @@ import (
 
 // wireFrame is a decoded frame.
 type wireFrame struct {
-	kind     wireKind
+	kind     trivetpb.WatchFrame_Type
 	revision uint64
 	events   []Event
 	items    []Item
@@ -24,39 +25,102 @@ type wireFrame struct {
 	problem *trivetpb.Problem
 }
 
-type wireKind uint8
-
-const (
-	wireUnknown wireKind = iota // a frame type from a newer server
-	wireNone                    // the frame has no type
-	wireItems
-	wireSynced
-	wireProgress
-	wireChange
-	wireError
-)
+// unknownFrame stands for every frame type of a newer server.
+const unknownFrame = trivetpb.WatchFrame_ERROR + 1
 
 // leaderless reports whether this is a progress frame from a member without a leader, which may be missing
 // changes.
 func (f *wireFrame) leaderless() bool {
-	return f.kind == wireProgress && f.problem != nil
+	return f.kind == trivetpb.WatchFrame_PROGRESS && f.problem != nil
 }
 
 // check rejects a frame that lacks a required field. It accepts unknown kinds, which come from a newer server.
 func (f *wireFrame) check() error {
 	switch {
-	case f.kind == wireUnknown:
+	case f.kind == unknownFrame:
 		return nil
-	case f.kind == wireNone:
+	case f.kind == trivetpb.WatchFrame_UNSPECIFIED:
 		return missing("type")
-	case f.kind == wireError && f.problem == nil:
+	case f.kind == trivetpb.WatchFrame_ERROR && f.problem == nil:
 		return missing("problem")
-	case f.kind != wireError && f.revision == 0:
+	case f.kind != trivetpb.WatchFrame_ERROR && f.revision == 0:
 		return missing("revision")
 	case f.revision == math.MaxUint64:
 		return errors.New("frame revision is out of range")
 	}
 	return nil
+}
+
+// minEventSize is the smallest encoded size of a valid event, including its tag and length. An item is larger.
+const minEventSize = 2 + 2 + 3 + 2
+
+// protoFrame decodes a WatchFrame. The result does not alias b.
+func protoFrame(b []byte) (f wireFrame, err error) {
+	var kind uint64
+	messages := 0
+	for rest := b; len(rest) > 0; {
+		field, number, _, after, ok := protoField(rest)
+		switch rest = after; {
+		case !ok:
+			return f, errMalformed
+		case field == 1:
+			kind = number
+		case field == 3 || field == 4:
+			messages++
+		}
+	}
+	if kind >= uint64(unknownFrame) {
+		return wireFrame{kind: unknownFrame}, nil // its fields may have other meanings
+	}
+	// The generated code allocates a message for each event or item, so a frame of empty ones would take a
+	// large multiple of its size in memory.
+	var m trivetpb.WatchFrame
+	if messages > len(b)/minEventSize || m.UnmarshalVT(b) != nil {
+		return f, errMalformed
+	}
+	f = wireFrame{kind: m.Type, revision: m.Revision, problem: m.Problem}
+	switch f.kind {
+	case trivetpb.WatchFrame_CHANGE:
+		if len(m.Events) == 0 {
+			return f, missing("events")
+		}
+		f.events = make([]Event, len(m.Events))
+		for i := 0; i < len(m.Events) && err == nil; i++ {
+			f.events[i], err = eventOf(m.Events[i])
+		}
+	case trivetpb.WatchFrame_ITEMS:
+		f.items = make([]Item, len(m.Items))
+		for i := 0; i < len(m.Items) && err == nil; i++ {
+			f.items[i], err = completeItemOf(m.Items[i])
+		}
+	}
+	return f, err
+}
+
+func eventOf(m *trivetpb.WatchEvent) (e Event, err error) {
+	e = Event{Type: EventPut, Expired: m.Expired, Evicted: m.Evicted}
+	switch {
+	case m.Item == nil:
+		err = missing("item")
+	case !m.Deleted:
+		e.Item, err = completeItemOf(m.Item)
+	case len(m.Item.Key) == 0 || m.Item.ModRevision == 0:
+		err = missing("key or mod_revision")
+	default:
+		e.Type, e.Item = EventDelete, itemOf(m.Item, true)
+	}
+	if err == nil && m.Prev != nil {
+		e.Prev = new(Item)
+		*e.Prev, err = completeItemOf(m.Prev)
+	}
+	return e, err
+}
+
+// completeItemOf is itemOf for an item that must have all its fields.
+func completeItemOf(m *trivetpb.Item) (Item, error) {
+	it := itemOf(m, false)
+	it.Value = slices.Clip(it.Value) // an append must not write to memory that a copy of the item shares
+	return it, it.missingField(len(it.Key))
 }
 
 // frameReader reads frames from a stream. It belongs to one goroutine.

@@ -247,7 +247,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 				err = ctx.Err()
 			}
 			return r.interrupted(n, err), streamFailed
-		case f.kind == wireError:
+		case f.kind == trivetpb.WatchFrame_ERROR:
 			e := r.errorOfProblem(f.problem, nodeName(n, s.header))
 			w.c.allowRetryWithNewToken(r, e)
 			return e, streamFailed
@@ -288,14 +288,14 @@ func (w *watch) badFrame(r *request, n *node, s *stream, err error) *Error {
 func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 	out := WatchFrame{Revision: in.revision}
 	switch in.kind {
-	case wireItems:
+	case trivetpb.WatchFrame_ITEMS:
 		if !w.initial || w.synced {
 			return f, errors.New("received initial items that were not requested")
 		}
 		w.begun = true
 		out.Kind, out.Items = FrameItems, in.items
 		return out, nil
-	case wireSynced:
+	case trivetpb.WatchFrame_SYNCED:
 		first := !w.synced
 		w.synced, out.Revision = true, w.advance(in.revision)
 		switch {
@@ -305,7 +305,7 @@ func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 			out.Kind = FrameProgress
 		}
 		return out, nil
-	case wireProgress:
+	case trivetpb.WatchFrame_PROGRESS:
 		if w.initial && !w.synced {
 			return f, nil
 		}
@@ -314,7 +314,7 @@ func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 			out.Kind = FrameProgress
 		}
 		return out, nil
-	case wireChange:
+	case trivetpb.WatchFrame_CHANGE:
 		switch {
 		case w.initial && !w.synced:
 			return f, errors.New("received a change before the end of the initial items")

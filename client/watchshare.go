@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"trivet/internal/trivetpb"
 )
 
 // Shared watches
@@ -203,9 +205,9 @@ func (f *feed) run(ctx context.Context) {
 	}
 	w.onFailure = func(e *Error) { f.failed.Store(e) }
 	_ = w.run(ctx, func(frame WatchFrame) bool {
-		in := wireFrame{kind: wireProgress, revision: frame.Revision, events: frame.Events}
+		in := wireFrame{kind: trivetpb.WatchFrame_PROGRESS, revision: frame.Revision, events: frame.Events}
 		if frame.Kind == FrameChange {
-			in.kind = wireChange
+			in.kind = trivetpb.WatchFrame_CHANGE
 		}
 		f.pending = append(f.pending, in)
 		f.pendingBytes += in.bytes()
