@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"trivet/client/internal/routebody"
+	"trivet/internal/poolkeys"
 )
 
 // maxResends is the number of times that an idempotent request is resent after it may have been received. The
@@ -26,8 +27,8 @@ var errInstanceReplaced = errors.New("the instance was replaced before it respon
 // destination is where one attempt goes. It counts as in flight until done is called.
 type destination struct {
 	target *target
-	// instanceView is the target's state when it was chosen.
-	instanceView
+	// Instance is the target's state when it was chosen.
+	poolkeys.Instance
 	// owner is the Trivet-Owner header, or empty if the request has no key.
 	owner string
 	// replaced is closed when another instance should serve the request.
@@ -94,7 +95,7 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (t *PoolTransport) mayResend(n int, first time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return n == 1 || n <= maxResends && time.Since(first) < t.routes.maxWait()
+	return n == 1 || n <= maxResends && time.Since(first) < t.routes.MaxWait()
 }
 
 // leavesPool reports whether the request follows a redirect to another host than the original one.
@@ -125,7 +126,7 @@ func (t *PoolTransport) await(r *http.Request, key string, began time.Time, fail
 			return nil, context.Cause(t.life)
 		}
 		t.mu.Lock()
-		left := t.routes.maxWait() - time.Since(began)
+		left := t.routes.MaxWait() - time.Since(began)
 		var to *destination
 		if left > 0 || failure == nil {
 			to = t.choose(r, key)
@@ -160,7 +161,7 @@ func (t *PoolTransport) await(r *http.Request, key string, began time.Time, fail
 // report counts every request that was routed by an earlier view.
 func (t *PoolTransport) choose(r *http.Request, key string) *destination {
 	if t.targets.stale {
-		t.targets.rebuild(t.routes.ttl)
+		t.targets.rebuild(t.routes.TTL)
 	}
 	var to destination
 	var partition int
@@ -171,13 +172,13 @@ func (t *PoolTransport) choose(r *http.Request, key string) *destination {
 		}
 		to.replaced = to.target.removed.Done()
 	} else {
-		if t.routes.partitions == 0 {
+		if t.routes.Partitions == 0 {
 			return nil
 		}
-		partition = PartitionOf(key, t.routes.partitions)
+		partition = PartitionOf(key, t.routes.Partitions)
 		part := t.routes.part(partition)
 		// If the release is overdue, this view is stale, and the last known owner is the best guess.
-		moving := part.releasing && time.Since(part.releasingSince) < t.routes.handover+time.Second
+		moving := part.releasing && time.Since(part.releasingSince) < t.routes.Handover+time.Second
 		if to.target = t.targets.byID[part.owner]; to.target == nil || moving || time.Since(to.target.failedAt) < routeRetry {
 			return nil
 		}
@@ -187,12 +188,12 @@ func (t *PoolTransport) choose(r *http.Request, key string) *destination {
 			t.inFlight[token]++
 		}
 	}
-	to.instanceView = to.target.instanceView
+	to.Instance = to.target.Instance
 	to.target.inFlight++
 	to.done = sync.OnceFunc(func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if to.target.inFlight--; to.target.inFlight == 0 && to.target.State != InstanceReady {
+		if to.target.inFlight--; to.target.inFlight == 0 && to.target.State != poolkeys.Ready {
 			notify(t.reportDue)
 		}
 		if token == 0 {
@@ -222,7 +223,7 @@ func (t *PoolTransport) send(r *http.Request, body *routebody.Outgoing, to *dest
 	out := r.Clone(ctx)
 	out.Body, out.Trailer = body.Next(), r.Trailer // the caller fills in trailers while the body is read
 	out.Host, out.URL.Host = cmp.Or(r.Host, r.URL.Host), to.Address
-	out.Close = out.Close || to.State != InstanceReady
+	out.Close = out.Close || to.State != poolkeys.Ready
 	if out.Header == nil {
 		out.Header = http.Header{}
 	}

@@ -156,7 +156,7 @@ func (t *routing) serve() {
 		case <-t.r.Context().Done():
 		}
 		t.m.mu.Lock()
-		maxWait := t.m.routes.maxWait()
+		maxWait := t.m.routes.MaxWait()
 		t.m.mu.Unlock()
 		// Once the membership has ended, this instance learns of no new owner.
 		if t.r.Context().Err() != nil || t.m.life.Err() != nil || time.Since(began) >= maxWait {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/client/internal/failover"
+	"trivet/internal/poolkeys"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 // target is an instance as a PoolTransport sees it.
 type target struct {
-	instanceView
+	poolkeys.Instance
 	inFlight int
 	failedAt time.Time
 	// failures counts consecutive failed requests. From maxFailures on, the instance gets one request
@@ -50,12 +51,12 @@ type targets struct {
 }
 
 // update records an instance's new state, which is the zero value if it has left.
-func (ts *targets) update(id string, in instanceView) {
+func (ts *targets) update(id string, in poolkeys.Instance) {
 	ts.stale = true
 	t := ts.byID[id]
 	if t != nil && t.Address != in.Address {
 		delete(ts.byID, id)
-		if t.State == InstanceReady {
+		if t.State == poolkeys.Ready {
 			t.lostAt = time.Now()
 			ts.lost[t.Address] = t
 		} else {
@@ -79,7 +80,8 @@ func (ts *targets) update(id string, in instanceView) {
 	if t.State != in.State || !t.lostAt.IsZero() {
 		t.failures = 0 // the instance has probably restarted
 	}
-	t.instanceView, t.lostAt = in, time.Time{}
+	in.Weight = max(in.Weight, 1)
+	t.Instance, t.lostAt = in, time.Time{}
 	ts.byID[id] = t
 }
 
@@ -88,7 +90,7 @@ func (ts *targets) update(id string, in instanceView) {
 func (ts *targets) rebuild(ttl time.Duration) {
 	ts.stale, ts.local, ts.all = false, ts.local[:0], ts.all[:0]
 	for _, t := range ts.byID {
-		if t.State == InstanceReady {
+		if t.State == poolkeys.Ready {
 			ts.all = append(ts.all, t)
 		}
 	}

@@ -5,18 +5,20 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 // Requests that hang at an instance are retried only once its target is removed.
 func TestRequestsToARemovedPoolInstanceAreCanceled(t *testing.T) {
 	for name, forget := range map[string]func(*targets, *target){
 		"it expires during a drain": func(ts *targets, _ *target) {
-			ts.update("a", instanceView{Address: "a:1", State: InstanceDrained})
-			ts.update("a", instanceView{})
+			ts.update("a", poolkeys.Instance{Address: "a:1", State: string(InstanceDrained)})
+			ts.update("a", poolkeys.Instance{})
 		},
 		"it is lost and unreachable": func(ts *targets, a *target) {
-			ts.update("a", instanceView{})
-			ts.update("b", instanceView{})
+			ts.update("a", poolkeys.Instance{})
+			ts.update("b", poolkeys.Instance{})
 			ts.rebuild(time.Minute)
 			ts.failed(a, true)
 		},
@@ -24,7 +26,7 @@ func TestRequestsToARemovedPoolInstanceAreCanceled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ts := &targets{byID: map[string]*target{}, lost: map[string]*target{}}
 			for _, id := range []string{"a", "b"} {
-				ts.update(id, instanceView{Address: id + ":1", State: InstanceReady})
+				ts.update(id, poolkeys.Instance{Address: id + ":1", State: poolkeys.Ready})
 			}
 			a := ts.byID["a"]
 			forget(ts, a)

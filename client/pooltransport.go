@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"trivet/internal/poolkeys"
 )
 
 // ErrNoInstance means that a [PoolTransport] found no instance for a request in time. No instance
@@ -118,12 +120,12 @@ func (t *PoolTransport) follow() {
 		// thus costs no write.
 		due := change.complete || t.reportErr != nil
 		for _, id := range t.routes.apply(change) {
-			in := t.routes.instances[id]
+			in := t.routes.Instances[id]
 			t.targets.update(id, in)
-			due = due || in.State != InstanceReady || in.Releasing > 0
+			due = due || in.State != poolkeys.Ready || in.Releasing > 0
 		}
 		if len(t.targets.lost) > 0 {
-			t.targets.rebuild(t.routes.ttl)
+			t.targets.rebuild(t.routes.TTL)
 		}
 		t.applied = change.revision
 		close(t.changed)
@@ -156,7 +158,7 @@ func (t *PoolTransport) report() (settled uint64, _ FollowerReport) {
 	defer t.mu.Unlock()
 	r := FollowerReport{Applied: t.applied, Moving: []int{}}
 	for _, id := range slices.Sorted(maps.Keys(t.targets.byID)) {
-		if in := t.targets.byID[id]; in.State != InstanceReady && in.inFlight > 0 {
+		if in := t.targets.byID[id]; in.State != poolkeys.Ready && in.inFlight > 0 {
 			r.Busy = append(r.Busy, id)
 		}
 	}

@@ -3,34 +3,25 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"iter"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"trivet/internal/poolkeys"
 )
 
-const releasing = "releasing"
+const releasing = poolkeys.Releasing
 
 // poolRoutes is the view by which Route and PoolTransport route requests. A watch keeps it up to
 // date, but it may lag, so only the receiving instance and Trivet can confirm an ownership. It is
 // guarded by its user's mutex.
 type poolRoutes struct {
-	// partitions is 0 if the pool does not exist or its settings have not been received yet.
-	partitions    int
-	ttl, handover time.Duration
-	parts         []routeView
-	instances     map[string]instanceView
-}
-
-type instanceView struct {
-	Address   string        `json:"address"`
-	State     InstanceState `json:"state"`
-	Zone      string        `json:"zone"`
-	Weight    int           `json:"weight"`
-	Releasing int           `json:"releasing"`
+	poolkeys.View
+	// parts has the partitions' owners, with the state that only this client has.
+	parts []routeView
 }
 
 // routeView describes a partition's owner. The zero value means unowned.
@@ -49,12 +40,6 @@ func (v *poolRoutes) part(i int) routeView {
 		return v.parts[i]
 	}
 	return routeView{}
-}
-
-// maxWait returns how long a request waits for an owner: a little longer than it can take to replace
-// one, and no less than with the default settings.
-func (v *poolRoutes) maxWait() time.Duration {
-	return max(v.ttl, v.handover, 10*time.Second) + 5*time.Second
 }
 
 // notifyChanged wakes the goroutines that wait for a change of ownership. The caller must hold mu.
@@ -149,7 +134,7 @@ func (v *poolRoutes) apply(c poolChange) (instances []string) {
 			}
 		}
 		deleteIfMissing("settings")
-		for id := range v.instances {
+		for id := range v.Instances {
 			deleteIfMissing("instances/" + id)
 		}
 		for i := range v.parts {
@@ -163,58 +148,35 @@ func (v *poolRoutes) apply(c poolChange) (instances []string) {
 		}
 	}
 	// Sort departed instances, whose address is empty, first: a new instance may take over their address.
-	slices.SortFunc(instances, func(a, b string) int { return cmp.Compare(v.instances[a].Address, v.instances[b].Address) })
+	slices.SortFunc(instances, func(a, b string) int { return cmp.Compare(v.Instances[a].Address, v.Instances[b].Address) })
 	return instances
 }
 
 // update applies the new value of one of the pool's keys. An empty value means deleted.
 func (v *poolRoutes) update(name string, value []byte) {
-	kind, id, _ := strings.Cut(name, "/")
-	switch kind {
-	case "settings":
-		var s struct {
-			Partitions int   `json:"partitions"`
-			TTLMS      int64 `json:"ttl_ms"`
-			HandoverMS int64 `json:"handover_ms"`
-		}
-		_ = json.Unmarshal(value, &s)
-		v.partitions = max(s.Partitions, 0)
-		v.ttl, v.handover = time.Duration(s.TTLMS)*time.Millisecond, time.Duration(s.HandoverMS)*time.Millisecond
-	case "instances":
-		var in instanceView
-		_ = json.Unmarshal(value, &in)
-		in.Weight = max(in.Weight, 1)
-		if v.instances == nil {
-			v.instances = map[string]instanceView{}
-		}
-		if v.instances[id] = in; in.Address == "" {
-			delete(v.instances, id)
-		}
-	case "partitions":
-		i, err := strconv.Atoi(id)
-		if err != nil || i < 0 || i >= maxPartitions {
-			return
-		}
-		for len(v.parts) <= i {
-			v.parts = append(v.parts, routeView{})
-		}
-		var p struct {
-			Owner string `json:"owner"`
-			Token uint64 `json:"token"`
-			State string `json:"state"`
-		}
-		_ = json.Unmarshal(value, &p)
-		now := routeView{owner: p.Owner, token: p.Token, releasing: p.State == releasing}
-		if now.releasing {
-			now.releasingSince = time.Now()
-		}
-		if old := v.parts[i]; old.token == now.token {
-			now.replaced = old.replaced
-		} else if old.replaced != nil {
-			close(old.replaced)
-		}
-		v.parts[i] = now
+	_, _ = v.Update(name, value) // only the state machine writes these keys
+	id, ok := strings.CutPrefix(name, "partitions/")
+	if !ok {
+		return
 	}
+	i, err := strconv.Atoi(id)
+	if err != nil || i < 0 || i >= maxPartitions {
+		return
+	}
+	for len(v.parts) <= i {
+		v.parts = append(v.parts, routeView{})
+	}
+	p := v.Owners[i]
+	now := routeView{owner: p.Owner, token: p.Token, releasing: p.State == releasing}
+	if now.releasing {
+		now.releasingSince = time.Now()
+	}
+	if old := v.parts[i]; old.token == now.token {
+		now.replaced = old.replaced
+	} else if old.replaced != nil {
+		close(old.replaced)
+	}
+	v.parts[i] = now
 }
 
 // replaced returns a channel that is closed when the partition is no longer owned with this token.
@@ -252,8 +214,8 @@ func (m *PoolMember) ownerOf(key string) (poolOwner, <-chan struct{}) {
 		view := m.routes.parts[i]
 		o.token = view.token
 		if view.owner != m.in.ID {
-			in := m.routes.instances[view.owner]
-			o.address, o.leaving = in.Address, in.State != InstanceReady
+			in := m.routes.Instances[view.owner]
+			o.address, o.leaving = in.Address, in.State != poolkeys.Ready
 		}
 	}
 	if part := &m.parts[i]; part.token >= o.token {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 // upload is a chunked request for the key "a".
@@ -102,7 +104,7 @@ func TestAStreamedUploadGoesStraightToTheOwner(t *testing.T) {
 			x := startBackend(t, "x")
 			f := b.follow()
 			f.tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
-			f.tell(x.owning("a", 7, releasing))
+			f.tell(x.owning("a", 7, poolkeys.Releasing))
 			u := b.upload("/stream", c.headers...)
 			u.send(c.first)
 			await(t, x.began)

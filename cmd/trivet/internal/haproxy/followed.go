@@ -89,7 +89,7 @@ func (f *Follower) load(ctx context.Context, p *followed) error {
 
 // apply synchronizes one backend with its pool. changed reports whether any slot may have changed.
 func (f *Follower) apply(ctx context.Context, p *followed) (changed bool, err error) {
-	addresses, err := p.names.lookUp(ctx, p.pool.instances)
+	addresses, err := p.names.lookUp(ctx, p.pool.Instances)
 	if err != nil {
 		f.Log.Error("cannot resolve instance addresses", "pool", p.Pool, "err", err)
 	}
@@ -197,7 +197,7 @@ func slotsAt(slots []server, addresses []string) (names []string) {
 // returns false while p.deleted is set. Recently means within two TTLs, because leases that expire for a common
 // cause, such as a network partition, do so within one TTL of each other.
 func (p *followed) isLost(s server) bool {
-	return !p.deleted && (s.mode == ready || time.Since(p.lost[s.address]) < 2*p.pool.ttl)
+	return !p.deleted && (s.mode == ready || time.Since(p.lost[s.address]) < 2*p.pool.TTL)
 }
 
 func (p *followed) recordLost(to plan) {

@@ -175,12 +175,12 @@ func (f *Follower) close() {
 func (f *Follower) take(c Change) {
 	i := slices.IndexFunc(f.followed, func(p *followed) bool { return p.Pool == c.Pool })
 	p := f.followed[i]
-	existed := p.pool.exists
+	existed := p.pool.Exists
 	matters, err := p.pool.apply(c)
 	if err != nil {
 		f.Log.Error("skipping an invalid pool key", "pool", p.Pool, "err", err)
 	}
-	if existed && !p.pool.exists {
+	if existed && !p.pool.Exists {
 		p.deleted = true
 		f.Log.Warn("the pool was deleted: its instances stay in HAProxy until there are others", "pool", p.Pool)
 	}

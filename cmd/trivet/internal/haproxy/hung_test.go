@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 func retryingByHeader(s *Settings) {
@@ -177,7 +179,7 @@ func TestTheConfigurationOfRelease07StillRetriesAtTheNextOwner(t *testing.T) {
 	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
 	broken := b.begin("/slow", "X-Key", "a", "Idempotency-Key", "k")
 	await(t, x.began)
-	f.tell(x.owning("a", 7, releasing))
+	f.tell(x.owning("a", 7, poolkeys.Releasing))
 	require.Equal(t, []int{67}, f.last.Moving)
 	x.Config.Close()
 	f.say(x.gone(), y.owning("a", 8, "owned"))

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"trivet/internal/poolkeys"
 )
 
 const (
@@ -104,7 +106,7 @@ func (u *usage) moving(ctx context.Context, p *followed) ([]int, error) {
 			return nil, err
 		}
 		for _, n := range tableKeys(table) {
-			if p.pool.owners[n].State == releasing {
+			if p.pool.Owners[n].State == poolkeys.Releasing {
 				moving = append(moving, n)
 			}
 		}
@@ -119,7 +121,7 @@ func (p *followed) showTable() string { return "show table " + p.Name + ":wait d
 // report returns the pool's progress, and sets p.polling if a drain or handover is still waiting for requests.
 func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	var drained []string
-	for id, in := range p.pool.instances {
+	for id, in := range p.pool.Instances {
 		if in.State == "drained" && p.addresses[id] != "" {
 			drained = append(drained, id)
 		}
@@ -146,7 +148,7 @@ func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	}
 	p.finishing.update(slices.DeleteFunc(drained, func(id string) bool { return !unknown && !busy[p.addresses[id]] }))
 	for _, id := range slices.Sorted(maps.Keys(p.finishing)) {
-		if time.Since(p.finishing[id]) < max(drainTimeout, p.pool.handover) {
+		if time.Since(p.finishing[id]) < max(drainTimeout, p.pool.Handover) {
 			r.Busy = append(r.Busy, id)
 		}
 	}
@@ -176,7 +178,7 @@ func (u *usage) silent(ctx context.Context, p *followed) (map[string]bool, error
 // down returns why ready instances receive no requests.
 func (u *usage) down(ctx context.Context, p *followed) (map[string]string, error) {
 	reasons := map[string]string{}
-	for id, in := range p.pool.instances {
+	for id, in := range p.pool.Instances {
 		i, placed := p.plan.place[id]
 		switch {
 		case in.State != "ready":

@@ -73,7 +73,7 @@ func (f *Follower) logDown(p *followed, down map[string]string) {
 		}
 	}
 	for id := range p.logged.down {
-		if down[id] == "" && p.pool.instances[id].State == "ready" {
+		if down[id] == "" && p.pool.Instances[id].State == "ready" {
 			f.Log.Info("the instance receives requests again", "pool", p.Pool, "id", id)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"trivet/internal/poolkeys"
 )
 
 const (
@@ -55,7 +57,7 @@ type name struct {
 
 // lookUp returns the IP:PORT of each instance that has one, by ID. The error covers lookups that have
 // started to fail since the last call.
-func (n *names) lookUp(ctx context.Context, instances map[string]instance) (map[string]string, error) {
+func (n *names) lookUp(ctx context.Context, instances map[string]poolkeys.Instance) (map[string]string, error) {
 	addresses := make(map[string]string, len(instances))
 	hosts := map[string]nameKey{}
 	for id, in := range instances {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 func TestInstanceHostNamesAreResolvedInTheBackground(t *testing.T) {
@@ -23,7 +25,7 @@ func TestInstanceHostNamesAreResolvedInTheBackground(t *testing.T) {
 			return nil, ctx.Err()
 		}}
 		defer n.running.Wait()
-		instances := map[string]instance{"a": {Address: "[0::1]:80"}, "b": {Address: "b.test:80"}, "c": {Address: "slow.test:80"}}
+		instances := map[string]poolkeys.Instance{"a": {Address: "[0::1]:80"}, "b": {Address: "b.test:80"}, "c": {Address: "slow.test:80"}}
 		expect := func(b string) error {
 			t.Helper()
 			addresses, err := n.lookUp(t.Context(), instances)
@@ -34,7 +36,7 @@ func TestInstanceHostNamesAreResolvedInTheBackground(t *testing.T) {
 		require.NoError(t, expect("10.0.0.1:80"), "the slow name is still being resolved")
 
 		hosts.Store("b.test", "10.0.0.2")
-		instances["b"] = instance{Address: "b.test:80", Token: 2}
+		instances["b"] = poolkeys.Instance{Address: "b.test:80", Token: 2}
 		require.NoError(t, expect("10.0.0.2:80"), "a new instance is resolved at once")
 
 		hosts.Store("b.test", "10.0.0.3")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"trivet/internal/poolkeys"
 )
 
 // owners is the content of a pool's partition map in HAProxy. countKey maps to the partition count, and
@@ -34,22 +36,22 @@ const replaceFrom = 64
 // ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot. Their
 // requests first wait for an owner if holds is set, and then get status 503.
 func ownersOf(p *pool, to plan, holds bool) owners {
-	m := make(owners, len(p.owners)+1)
+	m := make(owners, len(p.Owners)+1)
 	if holds {
 		m[waitKey] = strconv.Itoa(int(p.maxWait().Seconds()))
 	}
-	if p.partitions == 0 {
+	if p.Partitions == 0 {
 		return m
 	}
-	count := strconv.Itoa(p.partitions)
+	count := strconv.Itoa(p.Partitions)
 	m[countKey] = count
-	for n, o := range p.owners {
+	for n, o := range p.Owners {
 		i, ok := to.place[o.Owner]
 		if !ok {
 			continue
 		}
 		slot, suffix := to.slots[i], ""
-		if holds && (o.State == releasing || slot.health == down) {
+		if holds && (o.State == poolkeys.Releasing || slot.health == down) {
 			suffix = ":wait"
 		}
 		m[strconv.Itoa(n)+"/"+count] = slot.name + ":" + strconv.FormatUint(o.Token, 10) + suffix

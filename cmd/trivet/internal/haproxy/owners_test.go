@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/poolkeys"
 	"trivet/internal/testing/testports"
 )
 
@@ -96,7 +97,7 @@ func TestRequestsForAPartitionBeingHandedOverWaitForTheNextOwner(t *testing.T) {
 	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"), x.owning("b", 8, "owned"))
 	slow := b.begin("/slow", "X-Key", "a")
 	await(t, x.began)
-	f.tell(x.owning("a", 7, releasing), x.owning("b", 8, releasing))
+	f.tell(x.owning("a", 7, poolkeys.Releasing), x.owning("b", 8, poolkeys.Releasing))
 	require.Equal(t, []int{67}, f.last.Moving)
 	held := b.begin("/", "X-Key", "a")
 	f.again()
@@ -144,7 +145,7 @@ func TestWebSocketsReachTheOwnerAndDoNotDelayAHandover(t *testing.T) {
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, "[127.0.0.1]", resp.Header.Get("Caller"))
-	f.tell(x.owning("a", 7, releasing))
+	f.tell(x.owning("a", 7, poolkeys.Releasing))
 	require.Empty(t, f.last.Moving)
 	echo := []byte("ping")
 	_, err = resp.Body.(io.Writer).Write(echo)
@@ -184,7 +185,7 @@ func TestAHandoverWaitsForOrdinaryRequestsButNotForEventStreams(t *testing.T) {
 			done <- err
 		}()
 		await(t, x.began)
-		f.tell(x.owning("a", 7, releasing))
+		f.tell(x.owning("a", 7, poolkeys.Releasing))
 		require.Equal(t, c.waits, len(f.last.Moving) > 0, c)
 		x.finish <- struct{}{}
 		require.NoError(t, await(t, done))

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 func TestAnInvalidPoolKeyDoesNotHideTheKeysAfterIt(t *testing.T) {
@@ -14,6 +16,6 @@ func TestAnInvalidPoolKeyDoesNotHideTheKeysAfterIt(t *testing.T) {
 		{Name: "settings", Value: []byte(`{"partitions":4}`)},
 	}})
 	require.ErrorContains(t, err, "pools/web/instances/a")
-	require.Equal(t, map[string]instance{"b": {Address: "127.0.0.1:80"}}, p.instances)
-	require.True(t, p.exists)
+	require.Equal(t, map[string]poolkeys.Instance{"b": {Address: "127.0.0.1:80"}}, p.Instances)
+	require.True(t, p.Exists)
 }

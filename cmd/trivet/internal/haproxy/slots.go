@@ -36,8 +36,8 @@ func (p plan) cutOff() bool { return len(p.lost) > p.serving }
 // that, the slot of a removed instance.
 func planSlots(p *pool, addresses map[string]string, now []server, idle, lost func(server) bool) plan {
 	to := plan{slots: slices.Clone(now), place: map[string]int{}}
-	oldestFirst := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
-		return cmp.Compare(p.instances[a].Token, p.instances[b].Token)
+	oldestFirst := slices.SortedFunc(maps.Keys(p.Instances), func(a, b string) int {
+		return cmp.Compare(p.Instances[a].Token, p.Instances[b].Token)
 	})
 	byAddress := map[string][]string{} // several names can resolve to one address
 	for _, id := range oldestFirst {
@@ -74,7 +74,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 	})
 
 	for _, id := range oldestFirst {
-		in := p.instances[id]
+		in := p.Instances[id]
 		i, placed := to.place[id]
 		if !placed {
 			switch {

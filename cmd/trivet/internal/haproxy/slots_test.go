@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/poolkeys"
 )
 
 // slotsOf builds consecutive slots from "IP:PORT mode" strings.
@@ -57,14 +59,14 @@ func TestPlanSlots(t *testing.T) {
 }
 
 func poolOf(instances string) (*pool, map[string]string) {
-	p, addresses := &pool{instances: map[string]instance{}}, map[string]string{}
+	p, addresses := &pool{poolkeys.View{Instances: map[string]poolkeys.Instance{}}}, map[string]string{}
 	for token := uint64(1); instances != ""; token++ {
-		var in instance
+		var in poolkeys.Instance
 		fmt.Sscan(instances, &in.Address, &in.State)
 		instances = instances[min(len(instances), len(in.Address)+len(in.State)+2):]
 		in.Token, in.Weight = token, 1
 		id := fmt.Sprint("i", token)
-		p.instances[id], addresses[id] = in, in.Address
+		p.Instances[id], addresses[id] = in, in.Address
 	}
 	return p, addresses
 }
@@ -95,27 +97,27 @@ func TestSlotPlansOfRandomPoolsAreStableAndIdempotent(t *testing.T) {
 		p, addresses := poolOf("")
 		for step := range 60 {
 			id := fmt.Sprint("i", r.IntN(12))
-			switch in, there := p.instances[id]; {
+			switch in, there := p.Instances[id]; {
 			case !there:
 				addresses[id] = fmt.Sprintf("10.0.0.%d:1", r.IntN(12))
 				for other, a := range addresses {
 					if other != id && a == addresses[id] {
-						delete(p.instances, other)
+						delete(p.Instances, other)
 						delete(addresses, other)
 					}
 				}
-				p.instances[id] = instance{State: "ready", Weight: 1 + r.IntN(3), Token: uint64(step)}
+				p.Instances[id] = poolkeys.Instance{State: "ready", Weight: 1 + r.IntN(3), Token: uint64(step)}
 			case in.State == "ready" && r.IntN(2) == 0:
 				in.State = "draining"
-				p.instances[id] = in
+				p.Instances[id] = in
 			default:
-				delete(p.instances, id)
+				delete(p.Instances, id)
 				delete(addresses, id)
 			}
 			idle := r.IntN(2) == 0
 			to := planSlots(p, addresses, slots, func(server) bool { return idle }, never)
 			readyOnes, placed, used := 0, 0, map[int]bool{}
-			for id, in := range p.instances {
+			for id, in := range p.Instances {
 				i, ok := to.place[id]
 				if in.State == "ready" {
 					readyOnes++
@@ -136,7 +138,7 @@ func TestSlotPlansOfRandomPoolsAreStableAndIdempotent(t *testing.T) {
 				require.Len(t, used, len(slots), "seed %d, step %d: one waits, and there is a slot", seed, step)
 			}
 			for i, s := range slots {
-				if _, there := p.instances[idAt(addresses, s.address)]; there && s.mode != off {
+				if _, there := p.Instances[idAt(addresses, s.address)]; there && s.mode != off {
 					require.Equal(t, s.address, to.slots[i].address, "seed %d, step %d: it had to move", seed, step)
 				}
 			}
