@@ -41,9 +41,9 @@ func optimizations(unoptimized string) []optimization {
 		{name: "reuse", loads: "blobs recycled", members: patch("off-reuse")},
 		{name: "io-uring", loads: "pool serial blobs", members: systems.Trivet{Flags: []string{"--direct-io=false"}}},
 		{name: "gradual-removal", loads: "blobs", members: patch("off-gradual-removal")},
-		{name: "decoder", loads: "batches", members: patch("off-decoder")},
+		{name: "decoder", loads: "batches txns", members: patch("off-decoder")},
 		{name: "buffers", loads: "batches tls", members: patch("off-buffers")},
-		{name: "prefetch", loads: "lookups", members: patch("off-prefetch")},
+		{name: "prefetch", loads: "lookups queries", members: patch("off-prefetch")},
 		{name: "timer-slack", loads: "pool", members: env("TRIVET_TIMER_SLACK=off")},
 		{name: "gomaxprocs", loads: "pool http serial", members: env("GOMAXPROCS=0")}, // the runtime's default
 		{name: "gogc", loads: "batches idle", members: env("GOGC=100")},

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"trivet/bench/internal/load"
@@ -25,6 +27,8 @@ type workload struct {
 	puts float64
 	// txn, if not zero, makes each request a transaction of so many puts.
 	txn int
+	// documents, if not zero, makes each request an index query among so many documents.
+	documents int
 	// flags are added to trivet serve.
 	flags []string
 	// stretch lengthens the turns, so that each includes background work.
@@ -45,16 +49,21 @@ var workloads = map[string]workload{
 	"shrink":   {keys: 300_000, firstBytes: 400, valueBytes: 64, clients: 1, callers: 4, txn: 500, flags: []string{"--history-bytes=1MiB"}, rest: 25},
 	"idle":     {keys: 200_000, valueBytes: 256, clients: 1, callers: 256, puts: 1, flags: []string{"--history-bytes=1MiB"}, rest: 25},
 	"lookups":  {keys: 1_000_000, valueBytes: 16, clients: 1, callers: 256},
+	"txns":     {keys: 10_000, valueBytes: 256, clients: 1, callers: 16, txn: 50},
+	"queries":  {documents: 500_000, valueBytes: 256, clients: 1, callers: 16},
 }
 
 // requests opens the clients of a side, and returns a source of random requests.
 func (w workload) requests(ctx context.Context, s *side, o systems.Options) (func() load.Request, error) {
-	if w.txn > 0 {
+	if w.txn > 0 || w.documents > 0 {
 		c, err := client.Open(ctx, client.Config{Endpoints: s.cluster.Endpoints(), DisableFastPath: o.NoFastPath})
 		if err != nil {
 			return nil, err
 		}
 		s.cleanups = append(s.cleanups, func() { c.Close() })
+		if w.documents > 0 {
+			return w.queries(ctx, c)
+		}
 		request := load.Request{Write: true, Do: func(ctx context.Context) error {
 			txn, stride := c.Txn(), w.keys/w.txn
 			for i := range w.txn {
@@ -86,6 +95,33 @@ func (w workload) requests(ctx context.Context, s *side, o systems.Options) (fun
 		}
 		return get
 	}, nil
+}
+
+// queries stores and indexes the documents, and returns a source of queries for those of a random customer.
+func (w workload) queries(ctx context.Context, c *client.Client) (func() load.Request, error) {
+	const index, perCustomer, perTxn = "by-customer", 50, 500
+	spec := client.IndexSpec{Prefix: load.Prefix, Fields: []client.IndexField{{Field: "/customer"}}}
+	if _, err := c.CreateIndex(ctx, index, spec); err != nil {
+		return nil, err
+	}
+	customers := w.documents / perCustomer
+	for from := 0; from < w.documents; from += perTxn {
+		txn := c.Txn()
+		for i := from; i < from+perTxn; i++ {
+			txn.Then(client.OpPut(load.Key(i), fmt.Appendf(nil, `{"customer":"%d","text":"%x"}`, i%customers, load.Value(w.valueBytes/2))))
+		}
+		if _, err := txn.Commit(ctx); err != nil {
+			return nil, err
+		}
+	}
+	request := load.Request{Do: func(ctx context.Context) error {
+		page, err := c.QueryPage(ctx, index, client.Query{Equal: []any{strconv.Itoa(rand.IntN(customers))}, Limit: perCustomer})
+		if err == nil && len(page.Items) != perCustomer {
+			return fmt.Errorf("a query found %d documents instead of %d", len(page.Items), perCustomer)
+		}
+		return err
+	}}
+	return func() load.Request { return request }, nil
 }
 
 // offer runs the load for a while. Any failure is an error.
