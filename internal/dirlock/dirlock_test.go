@@ -4,6 +4,8 @@ package dirlock
 
 import (
 	"context"
+	"io/fs"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,4 +31,9 @@ func TestLockWaitsForUnlockOrDeadline(t *testing.T) {
 		require.NoError(t, err)
 		release()
 	})
+}
+
+func TestLockDoesNotCreateAMissingDirectory(t *testing.T) {
+	_, err := Lock(t.Context(), filepath.Join(t.TempDir(), "missing"))
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }

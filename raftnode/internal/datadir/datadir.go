@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/gofrs/flock"
+
 	"trivet/internal/atomicfile"
 	"trivet/internal/memberfiles"
 	"trivet/raftnode/internal/disk"
@@ -86,7 +88,7 @@ const (
 // Dir is a locked data directory.
 type Dir struct {
 	path string
-	lock *os.File
+	lock *flock.Flock
 }
 
 // Lock creates the directory if necessary, and locks it.
@@ -94,12 +96,9 @@ func Lock(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	lock, err := os.OpenFile(filepath.Join(path, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("data directory: %w", err)
-	}
-	if locked, err := disk.TryLock(lock); !locked {
-		lock.Close()
+	// NFS grants an exclusive lock only on a file that is open for writing.
+	lock := flock.New(filepath.Join(path, "LOCK"), flock.SetFlag(os.O_CREATE|os.O_RDWR))
+	if locked, err := lock.TryLock(); !locked {
 		if err == nil {
 			return nil, fmt.Errorf("data directory %s is in use by another process", path)
 		}

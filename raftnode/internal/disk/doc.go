@@ -2,5 +2,5 @@
 //
 // OpenBolt verifies and syncs a bolt file before use, because bolt panics on a corrupt page and a
 // previous process may have left unsynced data (boltcheck.go, boltrewrite.go). The package also
-// locks and syncs directories, reports free space, and removes large files gradually.
+// removes large files gradually.
 package disk

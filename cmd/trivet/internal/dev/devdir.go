@@ -11,7 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
+
+	"github.com/gofrs/flock"
 
 	"trivet/internal/atomicfile"
 	"trivet/internal/memberfiles"
@@ -26,7 +27,7 @@ import (
 //	n1.log, …    the members' logs
 type devDir struct {
 	path  string
-	lock  *os.File
+	lock  *flock.Flock
 	state devState
 }
 
@@ -80,28 +81,18 @@ func openDevDir(path string, wants devOptions) (*devDir, error) {
 	return d, nil
 }
 
-func lockDevDir(path string) (*os.File, error) {
+func lockDevDir(path string) (*flock.Flock, error) {
 	name := filepath.Join(path, devLockFile)
-	lock, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	lock := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR))
+	locked, err := lock.TryLock()
 	if err != nil {
-		return nil, fmt.Errorf("--dir: %w", err)
+		return nil, fmt.Errorf("--dir: locking %s: %w", name, err)
 	}
-	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		holder, _ := io.ReadAll(io.LimitReader(lock, 20))
-		lock.Close()
-		return nil, fmt.Errorf("directory %s is in use by another trivet dev (pid %s)", path, strings.TrimSpace(string(holder)))
+	if !locked {
+		holder, _ := os.ReadFile(name)
+		return nil, fmt.Errorf("directory %s is in use by another trivet dev (pid %.20s)", path, strings.TrimSpace(string(holder)))
 	}
-	if err == nil {
-		err = lock.Truncate(0)
-	}
-	if err == nil {
-		_, err = fmt.Fprintln(lock, os.Getpid())
-	}
-	if err != nil {
-		lock.Close()
-		return nil, fmt.Errorf("locking %s: %w", name, err)
-	}
+	_ = os.WriteFile(name, fmt.Appendln(nil, os.Getpid()), 0o600) // only the message above needs it
 	return lock, nil
 }
 
