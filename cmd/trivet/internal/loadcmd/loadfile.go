@@ -22,6 +22,7 @@ import (
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 	"trivet/cmd/trivet/internal/loadcmd/rowfile"
+	"trivet/internal/atomicfile"
 	"trivet/internal/queuekey"
 )
 
@@ -202,7 +203,7 @@ func regularFile(in io.Reader) *os.File {
 
 // spool copies a pipe to a temporary file.
 func (l *fileLoad) spool(in io.Reader) (*os.File, error) {
-	file, err := duplicates.TempFile()
+	file, err := atomicfile.CreateUnlinked("", "trivet-load-")
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/cmd/trivet/internal/loadcmd/duplicates"
+	"trivet/internal/atomicfile"
 )
 
 // pairSpool keeps pairs in a temporary file, so that a comparison parses its input once, needs no memory for it,
@@ -25,7 +25,7 @@ type pairSpool struct {
 const spooledNumbers = 8
 
 func newPairSpool() (*pairSpool, error) {
-	file, err := duplicates.TempFile()
+	file, err := atomicfile.CreateUnlinked("", "trivet-load-")
 	if err != nil {
 		return nil, spoolError(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"trivet/cmd/trivet/internal/loadcmd/duplicates"
+	"trivet/internal/atomicfile"
 	"trivet/internal/fsspace"
 )
 
@@ -36,7 +36,7 @@ func newReplay(maxBytes int64) replay {
 	if isTmpfs(os.TempDir()) {
 		maxBytes = min(maxBytes, maxReplayMemoryBytes)
 	}
-	file, err := duplicates.TempFile()
+	file, err := atomicfile.CreateUnlinked("", "trivet-load-")
 	if err != nil {
 		return replay{}
 	}

@@ -12,6 +12,8 @@ import (
 	"iter"
 	"os"
 	"slices"
+
+	"trivet/internal/atomicfile"
 )
 
 // Entry is one occurrence of a key.
@@ -46,19 +48,6 @@ type Finder struct {
 	marks *os.File
 }
 
-// TempFile returns an unlinked file in the temporary directory, which disappears even if the process is killed.
-func TempFile() (*os.File, error) {
-	file, err := os.CreateTemp("", "trivet-load-")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(file.Name()); err != nil {
-		file.Close()
-		return nil, err
-	}
-	return file, nil
-}
-
 // Add records an occurrence. It retains e.Key.
 func (f *Finder) Add(e Entry) error {
 	f.pending = append(f.pending, e)
@@ -70,7 +59,7 @@ func (f *Finder) Add(e Entry) error {
 
 func (f *Finder) spill() (err error) {
 	if f.runs == nil {
-		if f.runs, err = TempFile(); err != nil {
+		if f.runs, err = atomicfile.CreateUnlinked("", "trivet-load-"); err != nil {
 			return err
 		}
 	}
@@ -169,7 +158,7 @@ func (f *Finder) sorted(visit func(Entry) error) error {
 // Mark remembers a row for Marked.
 func (f *Finder) Mark(row int64) (err error) {
 	if f.marks == nil {
-		if f.marks, err = TempFile(); err != nil {
+		if f.marks, err = atomicfile.CreateUnlinked("", "trivet-load-"); err != nil {
 			return err
 		}
 	}
