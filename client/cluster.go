@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -94,7 +94,7 @@ type HeavyUser struct {
 
 // Cluster returns information about the cluster and its members.
 func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
-	var doc adminjson.Cluster
+	var doc apijson.Cluster
 	if err := c.do(ctx, clusterRequest(&doc)); err != nil {
 		return Cluster{}, err
 	}
@@ -127,9 +127,9 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	if err != nil {
 		return Status{}, refusal(op, trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
-	var doc adminjson.Status
+	var doc apijson.Status
 	r := &request{op: op, method: http.MethodGet, path: statusPath, decode: func(a *response) error {
-		doc = adminjson.Status{}
+		doc = apijson.Status{}
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
 		}
@@ -172,9 +172,9 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 }
 
 // clusterRequest returns a request that decodes the cluster's description into doc.
-func clusterRequest(doc *adminjson.Cluster) *request {
+func clusterRequest(doc *apijson.Cluster) *request {
 	return &request{op: "cluster", method: http.MethodGet, path: clusterPath, decode: func(a *response) error {
-		*doc = adminjson.Cluster{}
+		*doc = apijson.Cluster{}
 		if err := decodeJSON(a, doc); err != nil {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"trivet/client/internal/failover"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 const (
@@ -79,7 +79,7 @@ func (c *Client) discover() {
 // learnMembers asks each member in turn for the member list, and adopts the first usable one.
 func (c *Client) learnMembers() {
 	for _, n := range c.members.Order(failover.ConfirmedRead, false) {
-		var doc adminjson.Cluster
+		var doc apijson.Cluster
 		r := clusterRequest(&doc)
 		ctx, cancel := context.WithTimeout(c.ctx, learnTimeout)
 		e := c.attempt(ctx, n, r, learnTimeout)
@@ -101,7 +101,7 @@ func (c *Client) learnMembers() {
 }
 
 // adopt replaces the member list with the one that n returned. It returns false if that list is unusable.
-func (c *Client) adopt(n *node, doc *adminjson.Cluster) bool {
+func (c *Client) adopt(n *node, doc *apijson.Cluster) bool {
 	if known := c.timeline(); !known.accepts(doc.Cluster) {
 		// The endpoints probably span two clusters. Staying with either is better than alternating between
 		// them.

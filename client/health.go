@@ -9,7 +9,7 @@ import (
 
 	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // This file supplies package failover with the outcomes of requests and with health checks.
@@ -135,7 +135,7 @@ func (c *Client) preconnect(ctx context.Context, n *node) {
 
 // unhealthy implements failover.Prober.Unhealthy.
 func (c *Client) unhealthy(n *node) (ids []string) {
-	var doc adminjson.Cluster
+	var doc apijson.Cluster
 	r := clusterRequest(&doc)
 	r.probe = true
 	if c.attempt(c.ctx, n, r, learnTimeout) != nil || doc.Leader == "" {

@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // The calls that add, remove, promote and demote members are declarative: they succeed if the membership is
@@ -30,7 +30,7 @@ type AddedMember struct {
 // voter is added as a replica and promoted if it catches up before the call times out. A member
 // started with --join makes this request itself.
 func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMember, error) {
-	var doc adminjson.MemberAdded
+	var doc apijson.MemberAdded
 	body, err := json.Marshal(map[string]string{"id": id, "peer": peer, "role": role})
 	if err != nil {
 		return AddedMember{}, err // a string can always be encoded
@@ -68,13 +68,13 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) (leader stri
 	if err != nil {
 		return "", err // a string can always be encoded
 	}
-	var doc adminjson.Transferred
+	var doc apijson.Transferred
 	err = c.changeMembers(ctx, "transfer leadership", http.MethodPost, transferPath, body, &doc)
 	return doc.Leader, err
 }
 
 func (c *Client) changeMember(ctx context.Context, what, method, id, suffix string) (changed bool, err error) {
-	var doc adminjson.MemberChanged
+	var doc apijson.MemberChanged
 	err = c.changeMembers(ctx, what+strconv.Quote(id), method, membersPath+"/"+url.PathEscape(id)+suffix, nil, &doc)
 	return doc.Changed, err
 }

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"trivet/client/internal/apitoken"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -114,7 +114,7 @@ func (c *Client) TokenRebind(ctx context.Context, identity string, t NewToken) (
 
 func (c *Client) createToken(ctx context.Context, t NewToken, credential credentialJSON) (created Token, _ error) {
 	op := "create a token " + strconv.Quote(t.Name)
-	doc := newTokenJSON{Name: t.Name, Rules: []adminjson.Rule{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
+	doc := newTokenJSON{Name: t.Name, Rules: []apijson.Rule{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
 	if t.TTL != 0 {
 		if e := checkTTL(op, t.TTL); e != nil {
 			return Token{}, e
@@ -228,12 +228,12 @@ func noToken(err error) error {
 }
 
 type newTokenJSON struct {
-	Name    string           `json:"name"`
-	Rules   []adminjson.Rule `json:"rules"`
-	Admin   bool             `json:"admin"`
-	Metrics bool             `json:"metrics"`
-	Join    bool             `json:"join"`
-	TTL     string           `json:"ttl,omitempty"`
+	Name    string         `json:"name"`
+	Rules   []apijson.Rule `json:"rules"`
+	Admin   bool           `json:"admin"`
+	Metrics bool           `json:"metrics"`
+	Join    bool           `json:"join"`
+	TTL     string         `json:"ttl,omitempty"`
 	credentialJSON
 }
 
@@ -246,7 +246,7 @@ type credentialJSON struct {
 }
 
 // json returns the JSON form of the rule; false if its kind is unknown.
-func (r TokenRule) json() (j adminjson.Rule, ok bool) {
+func (r TokenRule) json() (j apijson.Rule, ok bool) {
 	j.Right, j.All = string(r.Right), r.All
 	text := utf8.ValidString(r.Prefix)
 	switch {
@@ -272,7 +272,7 @@ func (r TokenRule) json() (j adminjson.Rule, ok bool) {
 	return j, true
 }
 
-func ruleOf(j *adminjson.Rule) TokenRule {
+func ruleOf(j *apijson.Rule) TokenRule {
 	r := TokenRule{Right: Right(j.Right)}
 	switch {
 	case j.Keys != nil:
@@ -297,15 +297,15 @@ func ruleOf(j *adminjson.Rule) TokenRule {
 }
 
 type tokenJSON struct {
-	ID        string           `json:"id"`
-	Name      string           `json:"name"`
-	Admin     bool             `json:"admin"`
-	Metrics   bool             `json:"metrics"`
-	Rules     []adminjson.Rule `json:"rules"`
-	Age       durationJSON     `json:"age"`
-	Remaining durationJSON     `json:"remaining"`
-	Join      bool             `json:"join"`
-	UsedBy    string           `json:"used_by"`
+	ID        string         `json:"id"`
+	Name      string         `json:"name"`
+	Admin     bool           `json:"admin"`
+	Metrics   bool           `json:"metrics"`
+	Rules     []apijson.Rule `json:"rules"`
+	Age       durationJSON   `json:"age"`
+	Remaining durationJSON   `json:"remaining"`
+	Join      bool           `json:"join"`
+	UsedBy    string         `json:"used_by"`
 
 	Certificate string `json:"certificate"`
 }

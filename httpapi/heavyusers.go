@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"trivet/internal/access"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/fair"
 	"trivet/store"
 )
@@ -31,10 +31,10 @@ func (s *Server) heavyUsers() []store.Usage {
 
 // visibleHeavyUsers returns the heavy users that the caller may see: only its own name, unless it may
 // read the metrics.
-func visibleHeavyUsers(all []store.Usage, caller *access.Token) (visible []adminjson.HeavyUser) {
+func visibleHeavyUsers(all []store.Usage, caller *access.Token) (visible []apijson.HeavyUser) {
 	for _, u := range all {
 		if caller == nil || caller.ForMetrics() == nil || u.Name == access.NameOf(caller) {
-			visible = append(visible, adminjson.HeavyUser{Resource: u.Resource, Name: u.Name, Held: uint64(u.Held), Limit: uint64(u.Limit)})
+			visible = append(visible, apijson.HeavyUser{Resource: u.Resource, Name: u.Name, Held: uint64(u.Held), Limit: uint64(u.Limit)})
 		}
 	}
 	return visible

@@ -8,7 +8,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )
@@ -53,12 +53,12 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if change.Changed {
 		status = http.StatusCreated
 	}
-	doc := adminjson.MemberAdded{
+	doc := apijson.MemberAdded{
 		Cluster: s.node.ClusterID(), RecoveredFrom: s.node.RecoveredFrom(), ID: v.ID, Peer: v.Peer, Role: roleName(!v.Replica && !change.CatchingUp),
-		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []adminjson.Peer{}, Keys: change.Keys,
+		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []apijson.Peer{}, Keys: change.Keys,
 	}
 	for _, m := range change.Members {
-		doc.Members = append(doc.Members, adminjson.Peer{ID: m.ID, Peer: m.Peer, Role: roleName(m.Voter)})
+		doc.Members = append(doc.Members, apijson.Peer{ID: m.ID, Peer: m.Peer, Role: roleName(m.Voter)})
 	}
 	c.respondJSON(status, doc)
 	return nil
@@ -115,7 +115,7 @@ func changeMember(c *call, change func(context.Context, string) (raftnode.Member
 		return c.srv.problemOf(err, true)
 	}
 	c.audit().describeChanged(done.Changed)
-	c.respondJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
+	c.respondJSON(http.StatusOK, apijson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
 	return nil
 }
 
@@ -134,7 +134,7 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 		return s.problemOf(err, true)
 	}
 	c.audit().describe(slog.String("leader", leader))
-	c.respondJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
+	c.respondJSON(http.StatusOK, apijson.Transferred{Leader: leader})
 	return nil
 }
 

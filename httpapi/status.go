@@ -7,7 +7,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -15,7 +15,7 @@ import (
 func (s *Server) status(c *call) *trivetpb.Problem {
 	st, data := s.node.Status(), s.node.Store().Stats()
 	c.revision = data.Revision
-	c.respondJSON(http.StatusOK, adminjson.Status{
+	c.respondJSON(http.StatusOK, apijson.Status{
 		Node: st.Node, Cluster: st.Cluster, Role: st.Role, Leader: st.Leader, Version: st.Version,
 		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
 		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: s.node.RecoveredFrom(), HoldLevel: st.HoldLevel,
@@ -35,9 +35,9 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 	if cs.Cluster == "" { // clients bind themselves to the ID in this response
 		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the cluster has not been bootstrapped yet"}
 	}
-	doc := adminjson.Cluster{Cluster: cs.Cluster, Leader: cs.Leader, Term: cs.Term, Members: []adminjson.Member{}}
+	doc := apijson.Cluster{Cluster: cs.Cluster, Leader: cs.Leader, Term: cs.Term, Members: []apijson.Member{}}
 	for _, m := range cs.Members {
-		member := adminjson.Member{
+		member := apijson.Member{
 			ID: m.ID, API: m.API, Peer: m.Peer, Role: m.Role, Leader: m.Leader, Healthy: m.Healthy,
 			AppliedIndex: m.AppliedIndex, Version: m.Version, Reason: m.Reason, Etcd: m.Etcd,
 		}
@@ -48,7 +48,7 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 			member.LastContactMS = new(m.LastContact.Milliseconds())
 		}
 		if m.Resources.MemoryBytes > 0 {
-			member.Resources = adminjson.Resources(m.Resources)
+			member.Resources = apijson.Resources(m.Resources)
 		}
 		doc.Members = append(doc.Members, member)
 	}
@@ -85,6 +85,6 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 		status = http.StatusServiceUnavailable
 		c.set("Retry-After", retryAfter)
 	}
-	c.respondJSON(status, adminjson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
+	c.respondJSON(status, apijson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // fake is a model of kubectl, the StatefulSet controller and secured members, in which any call can fail. It
@@ -196,18 +196,18 @@ func (f *fake) objects(kind string) fields {
 func (f *fake) trivet(args []string) any {
 	require.True(f.t, f.hasQuorum())
 	if args[0] == "status" && args[1] == "--json" {
-		return fields{"quorum": adminjson.NewQuorum(len(f.members), len(f.running()))}
+		return fields{"quorum": apijson.NewQuorum(len(f.members), len(f.running()))}
 	}
 	switch args[1] {
 	case "list":
-		listed := adminjson.Cluster{Cluster: fmt.Sprint("c", f.members[f.running()[0]].cluster)}
+		listed := apijson.Cluster{Cluster: fmt.Sprint("c", f.members[f.running()[0]].cluster)}
 		for id := range f.members {
-			listed.Members = append(listed.Members, adminjson.Member{ID: id, Role: "voter", Healthy: slices.Contains(f.running(), id)})
+			listed.Members = append(listed.Members, apijson.Member{ID: id, Role: "voter", Healthy: slices.Contains(f.running(), id)})
 		}
 		return listed
 	case "remove":
 		delete(f.members, args[2])
-		return adminjson.MemberChanged{ID: args[2]}
+		return apijson.MemberChanged{ID: args[2]}
 	}
 	return "a token"
 }
@@ -232,7 +232,7 @@ func (f *fake) create(text []byte) {
 	case slices.Contains(created.Spec.Containers[0].Args, "--yes"):
 		f.tasks[name], f.members = taskResult{succeeded: true}, map[string]*fakeVolume{id: v}
 	default:
-		text, _ := json.Marshal(adminjson.Recovery{Outcome: adminjson.RecoveryUnconfirmed, Member: &adminjson.Survivor{
+		text, _ := json.Marshal(apijson.Recovery{Outcome: apijson.RecoveryUnconfirmed, Member: &apijson.Survivor{
 			ID: id, Cluster: fmt.Sprint("c", v.cluster), Revision: uint64(v.index), LastIndex: uint64(v.index), LastTerm: 2,
 		}})
 		f.tasks[name] = taskResult{exitCode: 2, output: "any text\n" + string(text)}

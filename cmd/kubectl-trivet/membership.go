@@ -8,14 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // view is the membership as one ready member sees it.
 type view struct {
 	via     string // that member
 	cluster string // the cluster's ID
-	members map[string]adminjson.Member
+	members map[string]apijson.Member
 	pods    map[string]pod
 }
 
@@ -52,7 +52,7 @@ func (c *cluster) survey(ctx context.Context, ids []string) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &view{pods: pods, members: map[string]adminjson.Member{}}
+	v := &view{pods: pods, members: map[string]apijson.Member{}}
 	err = errNoQuorum
 	for _, v.via = range ids {
 		if !pods[v.via].ready() {
@@ -62,7 +62,7 @@ func (c *cluster) survey(ctx context.Context, ids []string) (*view, error) {
 		if out, err = c.trivet(ctx, v.via, "cluster", "list", "--json"); err != nil {
 			continue // a pod on a dead node looks ready for a while
 		}
-		var listed adminjson.Cluster
+		var listed apijson.Cluster
 		err = json.Unmarshal(out, &listed)
 		v.cluster = listed.Cluster
 		for _, m := range listed.Members {
@@ -90,7 +90,7 @@ func (c *cluster) awaitServing(ctx context.Context, limit time.Duration, ids []s
 // remove returns nil only once the leader has confirmed that id is not a member, or no longer one.
 func (c *cluster) remove(ctx context.Context, v *view, id string) error {
 	out, err := c.trivet(ctx, v.via, "cluster", "remove", id, "--json")
-	var response adminjson.MemberChanged
+	var response apijson.MemberChanged
 	if json.Unmarshal(out, &response) == nil && response.ID == id { // the exit status is 1 for an unknown member
 		return nil
 	}

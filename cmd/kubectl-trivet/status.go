@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 func newStatus(c *cluster) *cobra.Command {
@@ -72,7 +72,7 @@ func (c *cluster) status(ctx context.Context, asJSON bool) error {
 		return err
 	}
 	// Without a terminal, trivet status describes the quorum only if it fails.
-	var status struct{ Quorum *adminjson.Quorum }
+	var status struct{ Quorum *apijson.Quorum }
 	out, err := c.trivet(ctx, id, "status", "--json")
 	if json.Unmarshal(out, &status) == nil && status.Quorum != nil {
 		c.say("%s", status.Quorum)
@@ -112,7 +112,7 @@ func (c *cluster) chooseMember(ctx context.Context) (string, error) {
 	}
 	if len(ready) == 0 { // prefer a member that has data to one that is waiting to join
 		for _, id := range running {
-			var listed adminjson.Cluster
+			var listed apijson.Cluster
 			out, _ := c.kubectl(ctx, c.adminToken, c.asAdmin(id, "cluster", "list", "--json", "--timeout=3s")...)
 			if json.Unmarshal(out, &listed) == nil && listed.Cluster != "" {
 				ready = append(ready, id)

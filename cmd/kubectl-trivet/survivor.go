@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // inspection is what an unconfirmed trivet recover found on a member's volume.
@@ -64,7 +64,7 @@ func (c *cluster) inspect(ctx context.Context, ids []string) (found []inspection
 
 func parseInspection(id string, r taskResult) inspection {
 	switch result := recoveryResult(r); {
-	case result.Outcome == adminjson.RecoveryEmpty:
+	case result.Outcome == apijson.RecoveryEmpty:
 		return inspection{id: id, summary: "no data"}
 	case result.Member != nil && result.Member.ID == id:
 		m := result.Member
@@ -80,14 +80,14 @@ func parseInspection(id string, r taskResult) inspection {
 }
 
 // recoveryResult returns the result of trivet recover. A pod's log mixes it with the lines of standard error.
-func recoveryResult(r taskResult) adminjson.Recovery {
+func recoveryResult(r taskResult) apijson.Recovery {
 	for line := range strings.Lines(r.output) {
-		var result adminjson.Recovery
+		var result apijson.Recovery
 		if json.Unmarshal([]byte(line), &result) == nil && result.Outcome != "" {
 			return result
 		}
 	}
-	return adminjson.Recovery{Outcome: adminjson.RecoveryFailed}
+	return apijson.Recovery{Outcome: apijson.RecoveryFailed}
 }
 
 // compareLogs orders volumes by how recent their data is. Terms are comparable only within a cluster.

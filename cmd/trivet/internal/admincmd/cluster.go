@@ -15,7 +15,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -104,7 +104,7 @@ status is 1 if another member has the ID or address.`,
 		if err != nil {
 			return err
 		}
-		var a adminjson.MemberAdded
+		var a apijson.MemberAdded
 		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body}, &a, func(out io.Writer) error {
 			switch {
 			case a.CatchingUp:
@@ -129,7 +129,7 @@ func newMemberChange(cmd *cobra.Command, method, pathSuffix, changedText string,
 		if args[0] == "" {
 			return cli.Failf(cli.ExitUsage, "the member's id is empty")
 		}
-		var a adminjson.MemberChanged
+		var a apijson.MemberChanged
 		r := client.JSONRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + pathSuffix}
 		err := changeCluster(cmd, f, r, &a, func(out io.Writer) error {
 			if a.UnknownMember {
@@ -263,7 +263,7 @@ The exit status is 1 if the voter does not exist or does not catch up in time.`,
 		if err != nil {
 			return err
 		}
-		var a adminjson.Transferred
+		var a apijson.Transferred
 		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/transfer", Body: body}, &a, func(out io.Writer) error {
 			if a.Leader == "" {
 				_, err = fmt.Fprintln(out, "leadership was transferred")

@@ -3,12 +3,12 @@ package admincmd
 import (
 	"slices"
 
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // quorum returns nil unless the members that responded belong to exactly one current cluster. It counts only
 // ready voters, because operators rely on it before they stop a member or delete its data.
-func (s clusterStatus) quorum() *adminjson.Quorum {
+func (s clusterStatus) quorum() *apijson.Quorum {
 	var voters, ready int
 	var clusters []string
 	for _, m := range s.members { // a voter that has lost its data matches no row
@@ -24,7 +24,7 @@ func (s clusterStatus) quorum() *adminjson.Quorum {
 	if len(slices.Compact(clusters)) != 1 || s.splitBrain() != "" {
 		return nil
 	}
-	return adminjson.NewQuorum(voters, ready)
+	return apijson.NewQuorum(voters, ready)
 }
 
 // isReadyIn reports whether a row shows that m is ready. If its API is unreachable from here, its peers' report counts.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 )
 
 // statusOfRows gives each row's member its own ID, and lists it.
@@ -29,12 +29,12 @@ func statusOfRows(rows ...nodeRow) (s clusterStatus) {
 }
 
 func TestQuorumCountsOnlyReadyVotersOfOneCluster(t *testing.T) {
-	row := func(health, cluster string, m adminjson.Member) nodeRow {
+	row := func(health, cluster string, m apijson.Member) nodeRow {
 		return nodeRow{Health: health, member: &member{Member: m, cluster: cluster}}
 	}
-	running := adminjson.Member{Role: "voter", Healthy: true}
+	running := apijson.Member{Role: "voter", Healthy: true}
 	ok, slow, firewalled := row(healthOK, "c", running), row(healthNotReady, "c", running), row(healthUnreachable, "c", running)
-	down, replica := row(healthUnreachable, "c", adminjson.Member{Role: "voter"}), row(healthOK, "c", adminjson.Member{Role: "replica"})
+	down, replica := row(healthUnreachable, "c", apijson.Member{Role: "voter"}), row(healthOK, "c", apijson.Member{Role: "replica"})
 	for want, rows := range map[string][]nodeRow{
 		"a healthy quorum (5 of 5 voters ready), and 2 more may fail.":  {ok, ok, ok, ok, ok},
 		"a healthy quorum (3 of 3 voters ready), and 1 more may fail.":  {ok, firewalled, firewalled},
@@ -52,9 +52,9 @@ func TestQuorumCountsVotersThatHaveLostTheirData(t *testing.T) {
 		id := strings.Split(r.URL.Path, "/")[1]
 		response := map[string]any{"node": id}
 		if id <= "n3" { // the others run with empty data directories
-			var members []adminjson.Member
+			var members []apijson.Member
 			for n := 1; n <= 5; n++ {
-				members = append(members, adminjson.Member{ID: fmt.Sprint("n", n), API: fmt.Sprint("http://", r.Host, "/n", n), Role: "voter", Healthy: n <= 3})
+				members = append(members, apijson.Member{ID: fmt.Sprint("n", n), API: fmt.Sprint("http://", r.Host, "/n", n), Role: "voter", Healthy: n <= 3})
 			}
 			response["cluster"], response["ready"] = "c", true
 			if strings.HasSuffix(r.URL.Path, "/cluster") {

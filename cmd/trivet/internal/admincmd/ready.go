@@ -21,7 +21,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/certs"
 )
 
@@ -198,7 +198,7 @@ func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path st
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			var health adminjson.Readiness
+			var health apijson.Readiness
 			err := c.GetJSON(ctx, node+path, &health, http.StatusOK, http.StatusServiceUnavailable)
 			switch {
 			case err != nil:

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/atomicfile"
 	"trivet/internal/memlimit"
 	"trivet/internal/textfile"
@@ -108,18 +108,18 @@ unconfirmed, empty or failed, and "member" describes the data that was found.`,
 }
 
 // recover recovers the data directory, and explains that on out. The result is valid even if there is an error.
-func (s *recoverySource) recover(cmd *cobra.Command, out io.Writer, peers []raftnode.Peer, yes bool) (adminjson.Recovery, error) {
-	result := adminjson.Recovery{Outcome: adminjson.RecoveryFailed}
+func (s *recoverySource) recover(cmd *cobra.Command, out io.Writer, peers []raftnode.Peer, yes bool) (apijson.Recovery, error) {
+	result := apijson.Recovery{Outcome: apijson.RecoveryFailed}
 	if _, err := os.Stat(s.data); err != nil { // recover must not create the directory
 		if errors.Is(err, fs.ErrNotExist) {
-			result.Outcome = adminjson.RecoveryEmpty
+			result.Outcome = apijson.RecoveryEmpty
 		}
 		return result, err
 	}
 	begun := false
 	done, err := raftnode.RecoverWith(s.data, peers, s.options(), func(r raftnode.Recovery) (err error) {
 		defer func() { begun = err == nil }()
-		result.Member = &adminjson.Survivor{
+		result.Member = &apijson.Survivor{
 			ID: r.ID, Cluster: r.Cluster, Revision: r.Revision, Keys: r.Keys, LastIndex: r.LastIndex, LastTerm: r.LastTerm, Lost: r.Lost,
 		}
 		printRecovery(out, r)
@@ -135,14 +135,14 @@ func (s *recoverySource) recover(cmd *cobra.Command, out io.Writer, peers []raft
 		// alone if recovery never started: it may not be a data directory.
 		err = errors.Join(err, atomicfile.InheritOwnerAll(s.data))
 	case result.Member != nil:
-		result.Outcome = adminjson.RecoveryUnconfirmed
+		result.Outcome = apijson.RecoveryUnconfirmed
 	case errors.Is(err, raftnode.ErrNothingToRecover):
-		result.Outcome = adminjson.RecoveryEmpty
+		result.Outcome = apijson.RecoveryEmpty
 	}
 	if err != nil {
 		return result, err
 	}
-	result.Outcome = adminjson.RecoveryDone
+	result.Outcome = apijson.RecoveryDone
 	next := "check it with trivet status, then join the others with empty data directories"
 	if len(done.After) > 1 {
 		next = fmt.Sprintf("and recover and start the other listed voters with the same file; if their data is lost, repeat this command with only %s in it", done.ID)

@@ -19,7 +19,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/raftnode"
 )
 
@@ -68,7 +68,7 @@ elsewhere is still running. It is 3 if no member responds.`,
 		if q := s.quorum(); f.JSON {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 				clusterStatus
-				Quorum *adminjson.Quorum `json:"quorum"`
+				Quorum *apijson.Quorum `json:"quorum"`
 			}{s, q})
 		} else if err = s.print(cmd.OutOrStdout()); err == nil && q != nil && (wrong != "" || isFile && cli.IsTerminal(stderr)) {
 			fmt.Fprintln(cmd.ErrOrStderr(), q) // scripts read a healthy cluster's output as one member per line, also with 2>&1
@@ -232,7 +232,7 @@ type memberList struct {
 
 // member is a member in the response to GET /v1/cluster.
 type member struct {
-	adminjson.Member
+	apijson.Member
 	cluster string
 }
 

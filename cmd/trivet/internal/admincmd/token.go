@@ -23,7 +23,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/serve"
 	"trivet/internal/access"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/certs"
 	"trivet/internal/units"
 )
@@ -49,28 +49,28 @@ their permissions. All subcommands except self and reset require an admin token.
 
 // tokenJSON is an API token as the HTTP API returns it.
 type tokenJSON struct {
-	ID        string           `json:"id"`
-	Name      string           `json:"name"`
-	Admin     bool             `json:"admin"`
-	Metrics   bool             `json:"metrics"`
-	Rules     []adminjson.Rule `json:"rules"`
-	Age       string           `json:"age"`
-	Remaining string           `json:"remaining"`
-	Join      bool             `json:"join"`
-	UsedBy    string           `json:"used_by"`
+	ID        string         `json:"id"`
+	Name      string         `json:"name"`
+	Admin     bool           `json:"admin"`
+	Metrics   bool           `json:"metrics"`
+	Rules     []apijson.Rule `json:"rules"`
+	Age       string         `json:"age"`
+	Remaining string         `json:"remaining"`
+	Join      bool           `json:"join"`
+	UsedBy    string         `json:"used_by"`
 
 	Certificate string `json:"certificate,omitempty"`
 }
 
 // newTokenJSON is the request body of POST /v1/tokens.
 type newTokenJSON struct {
-	Name    string           `json:"name"`
-	Rules   []adminjson.Rule `json:"rules,omitempty"`
-	Admin   bool             `json:"admin,omitempty"`
-	Metrics bool             `json:"metrics,omitempty"`
-	Join    bool             `json:"join,omitempty"`
-	TTL     string           `json:"ttl,omitempty"`
-	Hash    string           `json:"hash,omitempty"`
+	Name    string         `json:"name"`
+	Rules   []apijson.Rule `json:"rules,omitempty"`
+	Admin   bool           `json:"admin,omitempty"`
+	Metrics bool           `json:"metrics,omitempty"`
+	Join    bool           `json:"join,omitempty"`
+	TTL     string         `json:"ttl,omitempty"`
+	Hash    string         `json:"hash,omitempty"`
 
 	Certificate string `json:"certificate,omitempty"`
 	Replace     bool   `json:"replace,omitempty"`
@@ -105,7 +105,7 @@ and add --replace to change its permissions.`,
 	flags.SortFlags = false
 	grants := []struct {
 		flag, right, usage string
-		rule               func(prefix string) adminjson.Rule
+		rule               func(prefix string) apijson.Rule
 		prefixes           []string
 	}{
 		{flag: "read", right: "read", usage: "prefix of keys that may be read", rule: keysRule},
@@ -181,20 +181,20 @@ and add --replace to change its permissions.`,
 	return cmd
 }
 
-func keysRule(prefix string) (r adminjson.Rule) {
+func keysRule(prefix string) (r apijson.Rule) {
 	r.Keys, r.Keys64 = connect.TextOrBytes([]byte(prefix))
 	return r
 }
 
-func locksRule(prefix string) (r adminjson.Rule) {
+func locksRule(prefix string) (r apijson.Rule) {
 	r.Locks, r.Locks64 = connect.TextOrBytes([]byte(prefix))
 	return r
 }
 
-func poolsRule(prefix string) adminjson.Rule   { return adminjson.Rule{Pools: &prefix} }
-func onePoolRule(name string) adminjson.Rule   { return adminjson.Rule{Pool: &name} }
-func indexesRule(prefix string) adminjson.Rule { return adminjson.Rule{Indexes: &prefix} }
-func enqueueRule(prefix string) adminjson.Rule { return adminjson.Rule{Enqueue: &prefix} }
+func poolsRule(prefix string) apijson.Rule   { return apijson.Rule{Pools: &prefix} }
+func onePoolRule(name string) apijson.Rule   { return apijson.Rule{Pool: &name} }
+func indexesRule(prefix string) apijson.Rule { return apijson.Rule{Indexes: &prefix} }
+func enqueueRule(prefix string) apijson.Rule { return apijson.Rule{Enqueue: &prefix} }
 
 // createToken creates a token and prints its secret, formatted by shown. The secret is generated locally and
 // only its hash is sent, so the request is safe to retry and the secret is not transmitted. A token that is

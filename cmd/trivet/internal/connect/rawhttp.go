@@ -17,7 +17,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/access"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/dial"
 	"trivet/internal/trivetpb"
 	"trivet/internal/units"
@@ -126,14 +126,14 @@ func (p *Problem) Error() string { return p.Code + ": " + p.Detail }
 
 // NodeStatus is a member's status as the CLI prints it.
 type NodeStatus struct {
-	adminjson.Status
+	apijson.Status
 	Failed string `json:"failed"` // replaces Status.Failed, which is omitted when empty
 }
 
 // statusAndReadiness combines a member's responses to /v1/status and /readyz.
 type statusAndReadiness struct {
 	NodeStatus
-	adminjson.Readiness
+	apijson.Readiness
 }
 
 // Ask returns a member's status and readiness. The readiness reasons may be set despite an error: /readyz needs

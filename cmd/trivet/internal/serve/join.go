@@ -14,7 +14,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/adminjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )
@@ -142,7 +142,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 		if err != nil {
 			return err
 		}
-		var cluster adminjson.Cluster
+		var cluster apijson.Cluster
 		if err := json.Unmarshal(response, &cluster); err != nil {
 			return errors.New("--join: bad_response: not a Trivet response")
 		}
@@ -193,7 +193,7 @@ func (j *joinReasons) reportIfChanged() {
 }
 
 func joinedOf(response []byte) (raftnode.Joined, error) {
-	var a adminjson.MemberAdded
+	var a apijson.MemberAdded
 	if err := json.Unmarshal(response, &a); err != nil || a.Cluster == "" {
 		return raftnode.Joined{}, errors.New("--join: bad_response: not a Trivet response")
 	}

@@ -1,4 +1,4 @@
-// Package adminjson declares the administrative documents of the HTTP API for the server, the Go
+// Package apijson declares the administrative documents of the HTTP API for the server, the Go
 // client and the CLI. The names, order and omission of their fields are part of the API; see
 // httpapi/openapi.json.
-package adminjson
+package apijson

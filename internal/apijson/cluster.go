@@ -1,4 +1,4 @@
-package adminjson
+package apijson
 
 // Cluster is the response to GET /v1/cluster.
 type Cluster struct {

@@ -1,4 +1,4 @@
-package adminjson
+package apijson
 
 // Rule is an access rule of an API token. Exactly one of the fields before Right is set. Keys64 and Locks64
 // carry, in base64, a prefix that is not UTF-8.

@@ -1,4 +1,4 @@
-package adminjson
+package apijson
 
 import "fmt"
 

@@ -1,4 +1,4 @@
-package adminjson
+package apijson
 
 // Status is the response to GET /v1/status.
 type Status struct {

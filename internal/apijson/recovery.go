@@ -1,4 +1,4 @@
-package adminjson
+package apijson
 
 // RecoveryOutcome says what trivet recover did with a data directory.
 type RecoveryOutcome string
