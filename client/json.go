@@ -1,16 +1,19 @@
 package client
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json"
+
+	"trivet/internal/apijson"
 )
 
-// JSON decoding accepts unknown fields, which a newer server may send. Most callers of decodeJSON check for
-// required fields (see missing), so that a proxy's `{}` is not mistaken for a result.
+// JSON decoding accepts unknown fields, which a newer server may send. Most requests check for
+// required fields (see expectJSON), so that a proxy's `{}` is not mistaken for a result.
 
 var errNotJSON = errors.New("expected a JSON document")
 
@@ -19,10 +22,9 @@ func decodeJSON(a *response, v any) error {
 	if a.mediaType != jsonType {
 		return errNotJSON
 	}
-	err := json.Unmarshal(a.body, v)
-	var mismatch *json.UnmarshalTypeError
-	if errors.As(err, &mismatch) { // hide internal type names
-		return fmt.Errorf("unexpected JSON %s at byte %d", mismatch.Value, mismatch.Offset)
+	err := apijson.Unmarshal(a.body, v)
+	if mismatch, ok := errors.AsType[*json.SemanticError](err); ok { // hide internal type names
+		return fmt.Errorf("unexpected JSON value for %q at byte %d", mismatch.JSONPointer, mismatch.ByteOffset)
 	}
 	if err != nil {
 		return fmt.Errorf("the document is malformed: %w", err)
@@ -32,14 +34,22 @@ func decodeJSON(a *response, v any) error {
 
 func missing(field string) error { return fmt.Errorf("the document has no %s", field) }
 
-// durationJSON is a duration as a string, in Go's format.
-type durationJSON time.Duration
-
-func (d *durationJSON) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
-	*d = durationJSON(parsed)
-	return err
+// expectJSON makes r decode its response into the returned document. The response is invalid unless it has
+// the required fields, which complete checks.
+func expectJSON[T any](r *request, required string, complete func(*T) bool) *T {
+	doc := new(T)
+	r.decode = func(a *response) error {
+		*doc = *new(T) // discard the response to an earlier attempt
+		if err := decodeJSON(a, doc); err != nil || complete(doc) {
+			return err
+		}
+		return missing(required)
+	}
+	return doc
 }
+
+// setJSON sets the request body to a document of package apijson.
+func (r *request) setJSON(doc any) { r.contentType, r.body = jsonType, apijson.Marshal(doc) }
 
 // durationText formats milliseconds as a duration. It returns "" for 0, so that the JSON field is omitted.
 func durationText(ms uint64) string {
@@ -84,7 +94,7 @@ type problemJSON struct {
 // problem converts a member's problem document to an Error. It returns nil for any other response.
 func (r *request) problem(n *node, a *response) *Error {
 	var p problemJSON
-	if a.mediaType != problemType || json.Unmarshal(a.body, &p) != nil || p.Code == "" {
+	if a.mediaType != problemType || apijson.Unmarshal(a.body, &p) != nil || p.Code == "" {
 		return nil
 	}
 	// Only an explicit not_applied proves that nothing was applied.

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -245,17 +246,17 @@ func checkLeaseID(op string, id uint64) *Error {
 
 // leaseJSON is the JSON form of a lease.
 type leaseJSON struct {
-	Lease     uint64       `json:"lease"`
-	TTL       durationJSON `json:"ttl"`
-	Remaining durationJSON `json:"remaining"`
-	ExpiresAt time.Time    `json:"expires_at"`
-	KeyCount  uint64       `json:"key_count"`
-	Lock      string       `json:"lock"`
-	Lock64    []byte       `json:"lock64"`
-	Pool      string       `json:"pool"`
-	Keys      []string     `json:"keys"`
-	Keys64    [][]byte     `json:"keys64"`
-	More      bool         `json:"more"`
+	Lease     uint64           `json:"lease"`
+	TTL       apijson.Duration `json:"ttl"`
+	Remaining apijson.Duration `json:"remaining"`
+	ExpiresAt time.Time        `json:"expires_at"`
+	KeyCount  uint64           `json:"key_count"`
+	Lock      string           `json:"lock"`
+	Lock64    []byte           `json:"lock64"`
+	Pool      string           `json:"pool"`
+	Keys      []string         `json:"keys"`
+	Keys64    [][]byte         `json:"keys64"`
+	More      bool             `json:"more"`
 }
 
 func (j *leaseJSON) lease() (Lease, error) {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // LockHolder describes the holder of a lock or a waiter.
@@ -142,11 +144,11 @@ func describeLock(name string) string { return "lock " + quoteShort(name) }
 
 // holderJSON is the JSON form of a LockHolder.
 type holderJSON struct {
-	Token     uint64       `json:"token"`
-	Lease     uint64       `json:"lease"`
-	Owner     string       `json:"owner"`
-	TTL       durationJSON `json:"ttl"`
-	Remaining durationJSON `json:"remaining"`
+	Token     uint64           `json:"token"`
+	Lease     uint64           `json:"lease"`
+	Owner     string           `json:"owner"`
+	TTL       apijson.Duration `json:"ttl"`
+	Remaining apijson.Duration `json:"remaining"`
 }
 
 // info is like holder, but returns nil for a nil j.

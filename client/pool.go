@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 const (
@@ -147,27 +149,12 @@ func (p *Pool) key(name string) string { return "pools/" + p.name + "/" + name }
 
 // Pools returns all pools, sorted by name.
 func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
-	var doc struct {
-		Pools *[]poolJSON `json:"pools"`
-	}
-	r := &request{op: "pools", method: http.MethodGet, path: poolsPath, decode: func(a *response) error {
-		doc.Pools = nil
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Pools == nil {
-			return missing("pools")
-		}
-		return nil
-	}}
+	r := &request{op: "pools", method: http.MethodGet, path: poolsPath}
+	doc := expectJSON(r, "pools", func(j *apijson.Pools) bool { return j.Pools != nil })
 	if err := c.do(ctx, r); err != nil {
 		return nil, err
 	}
-	infos := make([]PoolInfo, len(*doc.Pools))
-	for i := range *doc.Pools {
-		infos[i] = (*doc.Pools)[i].info()
-	}
-	return infos, nil
+	return append([]PoolInfo{}, apijson.Map(doc.Pools.Slice(), poolInfoOf)...), nil
 }
 
 // Create creates the pool or updates its settings. It is idempotent, so every instance may call it
@@ -176,31 +163,21 @@ func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 	r := p.request("create", http.MethodPut, "")
 	r.write, r.idempotent = true, true
-	fields := map[string]any{}
-	for _, d := range []struct {
-		name  string
-		value time.Duration
-	}{{"ttl", roundTTL(s.TTL)}, {"settle", s.Settle}, {"handover", s.Handover}} {
-		if e := checkUnit(r.op, d.name, d.value); e != nil {
-			return PoolInfo{}, e
-		}
-		if d.value != 0 {
-			fields[d.name] = d.value.String()
-		}
+	ttl := roundTTL(s.TTL)
+	if e := firstOf(checkUnit(r.op, "ttl", ttl), checkUnit(r.op, "settle", s.Settle), checkUnit(r.op, "handover", s.Handover)); e != nil {
+		return PoolInfo{}, e
 	}
-	if s.Settle < 0 {
-		fields["settle"] = "0s"
+	settings := apijson.PoolSettings{
+		Partitions: apijson.UnlessZero(s.Partitions), Moves: apijson.UnlessZero(s.Moves),
+		TTL: apijson.UnlessZero(apijson.Duration(ttl)), Handover: apijson.UnlessZero(apijson.Duration(s.Handover)),
 	}
-	if s.Partitions != 0 {
-		fields["partitions"] = s.Partitions
+	if s.Settle != 0 {
+		settings.Settle = new(apijson.Duration(max(s.Settle, 0)))
 	}
-	if s.Moves != 0 {
-		fields["moves"] = s.Moves
-	}
-	r.setJSON(fields)
-	var doc poolJSON
-	err := p.do(ctx, r, &doc, func() error { return doc.check() })
-	return doc.info(), err
+	r.setJSON(settings)
+	doc := expectJSON(r, "name or partitions", func(j *apijson.Pool) bool { return j.Name != "" && j.Partitions != 0 })
+	err := p.do(ctx, r)
+	return poolInfoOf(*doc), err
 }
 
 // Describe returns the pool with its instances, owners and followers.
@@ -217,39 +194,22 @@ func (p *Pool) describeAt(ctx context.Context, id, address string) (PoolStatus, 
 }
 
 func (p *Pool) describe(ctx context.Context, r *request) (PoolStatus, error) {
-	var doc struct {
-		poolJSON
-		Instances *[]instanceJSON `json:"instances"`
-		Owners    []ownerJSON     `json:"owners"`
-		Followers []struct {
-			PoolFollower
-			Down []DownInstance `json:"down"`
-		} `json:"followers"`
-	}
-	err := p.do(ctx, r, &doc, func() error {
-		if doc.Instances == nil {
-			return missing("instances")
-		}
-		return doc.check()
-	})
-	if err != nil {
+	doc := expectJSON(r, "name, partitions or instances", func(j *apijson.PoolStatus) bool { return j.Name != "" && j.Partitions != 0 && j.Instances != nil })
+	if err := p.do(ctx, r); err != nil {
 		return PoolStatus{}, err
 	}
-	status := PoolStatus{PoolInfo: doc.info(), Followers: make([]PoolFollower, 0, len(doc.Followers))}
-	for _, f := range doc.Followers {
-		status.Followers = append(status.Followers, f.PoolFollower)
-		if len(f.Down) > 0 {
+	status := PoolStatus{
+		PoolInfo: poolInfoOf(doc.Pool), Instances: apijson.Map(doc.Instances.Slice(), poolInstanceOf),
+		Owners: apijson.Map(doc.Owners.Slice(), partitionOwnerOf), Followers: []PoolFollower{},
+	}
+	for _, f := range doc.Followers.Slice() {
+		status.Followers = append(status.Followers, PoolFollower{f.ID, f.Revision})
+		for _, down := range f.Down {
 			if status.Down == nil {
 				status.Down = map[string][]DownInstance{}
 			}
-			status.Down[f.ID] = f.Down
+			status.Down[f.ID] = append(status.Down[f.ID], DownInstance(down))
 		}
-	}
-	for i := range *doc.Instances {
-		status.Instances = append(status.Instances, (*doc.Instances)[i].instance())
-	}
-	for i := range doc.Owners {
-		status.Owners = append(status.Owners, doc.Owners[i].owner())
 	}
 	return status, nil
 }
@@ -261,15 +221,8 @@ func (p *Pool) Delete(ctx context.Context, force bool) error {
 	if force {
 		r.query.add("force", "true")
 	}
-	var doc struct {
-		Deleted bool `json:"deleted"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if !doc.Deleted {
-			return missing("deleted")
-		}
-		return nil
-	})
+	expectJSON(r, "deleted", func(j *apijson.Done) bool { return j.Deleted })
+	return p.do(ctx, r)
 }
 
 // Drain asks an instance to release its partitions and stops assigning it partitions and requests. It returns
@@ -285,30 +238,16 @@ func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainS
 func (p *Pool) Hold(ctx context.Context, id string) error {
 	r := p.write("hold "+quoteShort(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
 	r.query.add("hold", "true")
-	var doc struct {
-		State InstanceState `json:"state"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if doc.State == "" {
-			return missing("state")
-		}
-		return nil
-	})
+	expectJSON(r, "state", func(j *apijson.Drain) bool { return j.State != "" })
+	return p.do(ctx, r)
 }
 
 // Undrain makes a drained instance ready again, and removes the hold on its ID. An instance that is
 // shutting down drains itself again.
 func (p *Pool) Undrain(ctx context.Context, id string) error {
 	r := p.write("undrain "+quoteShort(id)+" of", http.MethodDelete, "/instances/"+escaped(id)+"/drain")
-	var doc struct {
-		Undrained bool `json:"undrained"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if !doc.Undrained {
-			return missing("undrained")
-		}
-		return nil
-	})
+	expectJSON(r, "undrained", func(j *apijson.Done) bool { return j.Undrained })
+	return p.do(ctx, r)
 }
 
 // drain is Drain for the instance with this ID and instance token. Token 0 matches any instance with the ID.
@@ -340,33 +279,17 @@ func (p *Pool) drainPart(ctx context.Context, id string, token uint64, wait time
 		ctx, cancel = context.WithTimeout(ctx, wait+p.c.cfg.Timeout)
 		defer cancel()
 	}
-	var doc struct {
-		State      InstanceState `json:"state"`
-		Partitions int           `json:"partitions"`
-		WaitingFor []string      `json:"waiting_for"`
-	}
-	err := p.do(ctx, r, &doc, func() error {
-		if doc.State == "" {
-			return missing("state")
-		}
-		return nil
-	})
-	return DrainStatus{ID: id, State: doc.State, Partitions: doc.Partitions, WaitingFor: doc.WaitingFor}, err
+	doc := expectJSON(r, "state", func(j *apijson.Drain) bool { return j.State != "" })
+	err := p.do(ctx, r)
+	return DrainStatus{ID: id, State: InstanceState(doc.State), Partitions: doc.Partitions, WaitingFor: doc.WaitingFor}, err
 }
 
 // Remove immediately removes an instance and reassigns its partitions. Work in progress may be
 // lost, so use it only for dead or drained instances.
 func (p *Pool) Remove(ctx context.Context, id string) error {
-	var doc struct {
-		Left bool `json:"left"`
-	}
 	r := p.write("remove "+quoteShort(id)+" from", http.MethodDelete, "/instances/"+escaped(id))
-	return p.do(ctx, r, &doc, func() error {
-		if !doc.Left {
-			return missing("left")
-		}
-		return nil
-	})
+	expectJSON(r, "left", func(j *apijson.Done) bool { return j.Left })
+	return p.do(ctx, r)
 }
 
 // Owner returns the owner of the key's partition, or [ErrPoolNotFound] if the partition is
@@ -385,16 +308,7 @@ func (p *Pool) PartitionOwner(ctx context.Context, partition int) (PartitionOwne
 }
 
 func (p *Pool) owner(ctx context.Context, r *request) (PartitionOwner, error) {
-	var doc struct {
-		ownerJSON
-		Instance string `json:"instance"`
-	}
-	err := p.do(ctx, r, &doc, func() error {
-		if doc.Instance == "" || doc.Token == 0 {
-			return missing("instance or token")
-		}
-		return nil
-	})
-	doc.Owner = doc.Instance
-	return doc.owner(), err
+	doc := expectJSON(r, "instance or token", func(j *apijson.Ownership) bool { return j.Instance != "" && j.Token != 0 })
+	err := p.do(ctx, r)
+	return partitionOwnerOf(*doc), err
 }

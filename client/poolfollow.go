@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // FollowerReport describes the requests that a follower, such as a load balancer, has in flight. See [WithReport].
@@ -58,15 +60,8 @@ func (p *Pool) putFollower(ctx context.Context, id string, revision uint64, ttl 
 		FollowerReport
 		TTL string `json:"ttl"`
 	}{revision, report, roundTTL(ttl).String()})
-	var doc struct {
-		ID string `json:"id"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if doc.ID != id {
-			return missing("id")
-		}
-		return nil
-	})
+	expectJSON(r, "id", func(j *apijson.Follower) bool { return j.ID == id })
+	return p.do(ctx, r)
 }
 
 // Unfollow removes a follower, so that drains no longer wait for it. Like [Lock.Unlock], it works even if ctx
@@ -74,15 +69,6 @@ func (p *Pool) putFollower(ctx context.Context, id string, revision uint64, ttl 
 func (p *Pool) Unfollow(ctx context.Context, id string) error {
 	r := p.request("unfollow "+quoteShort(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
 	r.write, r.idempotent = true, true
-	var doc struct {
-		Deleted *uint64 `json:"deleted"`
-	}
-	return p.c.release(ctx, func(ctx context.Context) error {
-		return p.do(ctx, r, &doc, func() error {
-			if doc.Deleted == nil {
-				return missing("deleted")
-			}
-			return nil
-		})
-	})
+	expectJSON(r, "deleted", func(j *apijson.Counted) bool { return j.Deleted != nil })
+	return p.c.release(ctx, func(ctx context.Context) error { return p.do(ctx, r) })
 }

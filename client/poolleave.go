@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // Leaving returns a channel that is closed when the instance starts to drain, whether through Drain, Leave,
@@ -182,17 +184,8 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 	}
 	r := m.p.write("leave", http.MethodDelete, "/instances/"+escaped(m.in.ID))
 	r.query.add("token", strconv.FormatUint(token, 10))
-	var doc struct {
-		Left bool `json:"left"`
-	}
-	err := m.p.c.release(ctx, func(ctx context.Context) error {
-		return m.p.do(ctx, r, &doc, func() error {
-			if !doc.Left {
-				return missing("left")
-			}
-			return nil
-		})
-	})
+	expectJSON(r, "left", func(j *apijson.Done) bool { return j.Left })
+	err := m.p.c.release(ctx, func(ctx context.Context) error { return m.p.do(ctx, r) })
 	if errors.Is(err, ErrPoolNotFound) {
 		err = nil // its lease has expired, or another instance has replaced it
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -185,27 +186,25 @@ func (m *PoolMember) Lease() uint64 {
 // context.Cause matches [ErrPoolConflict].
 func (m *PoolMember) Context() context.Context { return m.life }
 
-type joinedJSON struct {
-	Token    uint64       `json:"token"`
-	Lease    uint64       `json:"lease"`
-	TTL      durationJSON `json:"ttl"`
-	Handover durationJSON `json:"handover"`
-	State    string       `json:"state"`
+// instanceResponse is a member's response about this instance.
+type instanceResponse struct {
+	apijson.InstanceStatus
 	revision uint64
 	// written is set if this is the response to a write (a join or renewal) rather than a read.
 	written bool
-	// Count is the number of partitions in the pool.
-	Count      int `json:"partition_count"`
-	Partitions []struct {
-		Partition int          `json:"partition"`
-		Token     uint64       `json:"token"`
-		State     string       `json:"state"`
-		Remaining durationJSON `json:"remaining"`
-	} `json:"partitions"`
+}
+
+// askInstance sends a request that reads or writes this instance.
+func (m *PoolMember) askInstance(ctx context.Context, r *request) (instanceResponse, error) {
+	doc := expectJSON(r, "token, lease, ttl, handover or partition_count", func(j *apijson.InstanceStatus) bool {
+		return j.Token != 0 && j.Lease != 0 && j.TTL > 0 && j.Handover > 0 && j.PartitionCount > 0
+	})
+	err := m.p.do(ctx, r)
+	return instanceResponse{*doc, r.revision, r.write}, err
 }
 
 // putInstance joins the pool if token is 0, and otherwise renews the instance.
-func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout time.Duration) (doc joinedJSON, err error) {
+func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout time.Duration) (instanceResponse, error) {
 	path := "/instances/" + escaped(m.in.ID)
 	r := m.p.request("join", http.MethodPut, path)
 	r.write = true
@@ -215,26 +214,11 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout 
 		r.idempotent = true
 		r.nodeTimeout = nodeTimeout
 	}
-	fields := map[string]any{"address": m.in.Address, "weight": m.in.Weight, "zone": m.in.Zone}
-	if token != 0 {
-		fields["token"] = token
-	} else if m.in.Replace {
-		fields["replace"] = true
-	}
-	if token == 0 && m.Drained() {
-		fields["drained"] = true
-	}
-	r.setJSON(fields)
-	err = m.p.do(ctx, r, &doc, func() error { return doc.check() })
-	doc.revision, doc.written = r.revision, true
-	return doc, err
-}
-
-func (j *joinedJSON) check() error {
-	if j.Token == 0 || j.Lease == 0 || j.TTL <= 0 || j.Handover <= 0 || j.Count < 1 {
-		return missing("token, lease, ttl, handover or partition_count")
-	}
-	return nil
+	r.setJSON(apijson.Registration{
+		Address: &m.in.Address, Weight: &m.in.Weight, Zone: &m.in.Zone, Token: apijson.UnlessZero(token),
+		Replace: token == 0 && m.in.Replace, Drained: token == 0 && m.Drained(),
+	})
+	return m.askInstance(ctx, r)
 }
 
 // join joins the pool. If the previous join's outcome is unknown, it retries with the same idempotency key. The
@@ -269,7 +253,7 @@ func (m *PoolMember) interval() time.Duration {
 }
 
 // renewed records a successful join or renewal and its response. The caller must hold mu.
-func (m *PoolMember) renewed(sent time.Time, doc *joinedJSON) {
+func (m *PoolMember) renewed(sent time.Time, doc *instanceResponse) {
 	m.confirmed, m.ttl = sent, time.Duration(doc.TTL)
 	m.recordResponse(sent, doc)
 }
@@ -302,13 +286,12 @@ func (m *PoolMember) watchInstance() {
 // no longer knows the instance, or a partition in use has a new deadline. Other errors are ignored, because the
 // next renewal returns the same information.
 func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
-	var doc joinedJSON
 	asked := time.Now()
 	r := m.p.request("look at "+quoteShort(m.in.ID)+" in", http.MethodGet, "/instances/"+escaped(m.in.ID))
-	if err := m.p.do(ctx, r, &doc, func() error { return doc.check() }); err != nil {
+	doc, err := m.askInstance(ctx, r)
+	if err != nil {
 		return errors.Is(err, ErrPoolNotFound)
 	}
-	doc.revision = r.revision
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if doc.Token != m.token {
@@ -347,7 +330,7 @@ func (m *PoolMember) renew() {
 		m.rejoin(ctx)
 		return
 	}
-	doc, sent, err := raceRenewal(ctx, 3*m.interval(), func(ctx context.Context, nodeTimeout time.Duration) (joinedJSON, error) {
+	doc, sent, err := raceRenewal(ctx, 3*m.interval(), func(ctx context.Context, nodeTimeout time.Duration) (instanceResponse, error) {
 		return m.putInstance(ctx, token, nodeTimeout)
 	})
 	switch {

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"sync"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // PartitionOf returns the partition of a key: its CRC-32 (IEEE) modulo the number of partitions.
@@ -241,14 +243,14 @@ func (m *PoolMember) releaseIfUnused(t *tenure) {
 
 // recordResponse updates the ownerships from a response. asked is the request's send time, so the response is at
 // least that recent. Responses must be recorded in request order.
-func (m *PoolMember) recordResponse(asked time.Time, doc *joinedJSON) {
+func (m *PoolMember) recordResponse(asked time.Time, doc *instanceResponse) {
 	m.handover, m.revision = time.Duration(doc.Handover), doc.revision
-	if doc.Count != len(m.parts) { // first response, or the pool was recreated
+	if doc.PartitionCount != len(m.parts) { // first response, or the pool was recreated
 		m.loseAll(errOwnershipLost)
-		m.parts = make([]partition, doc.Count)
+		m.parts = make([]partition, doc.PartitionCount)
 	}
 	listed := map[int]bool{}
-	for _, p := range doc.Partitions {
+	for _, p := range doc.Partitions.Slice() {
 		if p.Partition < 0 || p.Partition >= len(m.parts) {
 			continue
 		}
@@ -268,7 +270,7 @@ func (m *PoolMember) recordResponse(asked time.Time, doc *joinedJSON) {
 		// Infer from Remaining when the release was requested, but only in the response to a write. A read
 		// reports the time that remained at the last log entry, which may be long ago.
 		if doc.written {
-			if requested := asked.Add(time.Duration(p.Remaining) - m.handover); requested.After(t.confirmed) {
+			if requested := asked.Add(time.Duration(apijson.Value(p.Remaining)) - m.handover); requested.After(t.confirmed) {
 				t.confirmed = requested
 			}
 		} else if !t.releasing && t.users > 0 {

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // maxReleasePause is the longest interval at which a pending release is retried.
@@ -87,24 +89,11 @@ func (m *PoolMember) holdingFollowers(ctx context.Context) (reports []FollowerRe
 }
 
 func (m *PoolMember) release(batch []*tenure) error {
-	type ownership struct {
-		Partition int    `json:"partition"`
-		Token     uint64 `json:"token"`
-	}
-	var all []ownership
-	for _, t := range batch {
-		all = append(all, ownership{t.partition, t.token})
-	}
 	r := m.p.request("release partitions of", http.MethodPost, "/release")
 	r.write, r.idempotent = true, true // the fencing tokens make retries safe
-	r.setJSON(map[string]any{"partitions": all})
-	var doc struct {
-		Released *int `json:"released"`
-	}
-	return m.p.do(m.life, r, &doc, func() error {
-		if doc.Released == nil {
-			return missing("released")
-		}
-		return nil
-	})
+	r.setJSON(apijson.Release{Partitions: apijson.Map(batch, func(t *tenure) apijson.ReleasedPartition {
+		return apijson.ReleasedPartition{Partition: &t.partition, Token: &t.token}
+	})})
+	expectJSON(r, "released", func(j *apijson.Counted) bool { return j.Released != nil })
+	return m.p.do(m.life, r)
 }

@@ -1,10 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -24,16 +25,10 @@ func (p *Pool) write(what, method, suffix string) *request {
 	return r
 }
 
-// do sends a pool request, decodes the JSON response into doc and validates it with check.
-func (p *Pool) do(ctx context.Context, r *request, doc any, check func() error) error {
+// do sends a pool request.
+func (p *Pool) do(ctx context.Context, r *request) error {
 	if e := checkPoolName(r.op, p.name); e != nil {
 		return e
-	}
-	r.decode = func(a *response) error {
-		if err := decodeJSON(a, doc); err != nil {
-			return err
-		}
-		return check()
 	}
 	err := p.c.do(ctx, r)
 	if err == nil && r.write {
@@ -56,34 +51,7 @@ func checkPoolName(op, name string) *Error {
 	return nil
 }
 
-// setJSON sets the request body to v, which must be encodable as JSON.
-func (r *request) setJSON(v any) {
-	r.contentType = jsonType
-	r.body, _ = json.Marshal(v)
-}
-
-type poolJSON struct {
-	Name          string       `json:"name"`
-	Partitions    int          `json:"partitions"`
-	TTL           durationJSON `json:"ttl"`
-	Moves         int          `json:"moves"`
-	Settle        durationJSON `json:"settle"`
-	Handover      durationJSON `json:"handover"`
-	InstanceCount int          `json:"instance_count"`
-	Draining      int          `json:"draining"`
-	Owned         int          `json:"owned"`
-	Releasing     int          `json:"releasing"`
-	BalanceIn     durationJSON `json:"balance_in"`
-}
-
-func (j *poolJSON) check() error {
-	if j.Name == "" || j.Partitions == 0 {
-		return missing("name or partitions")
-	}
-	return nil
-}
-
-func (j *poolJSON) info() PoolInfo {
+func poolInfoOf(j apijson.Pool) PoolInfo {
 	return PoolInfo{
 		Name: j.Name,
 		PoolSettings: PoolSettings{
@@ -95,38 +63,16 @@ func (j *poolJSON) info() PoolInfo {
 	}
 }
 
-type instanceJSON struct {
-	ID        string        `json:"id"`
-	Address   string        `json:"address"`
-	Weight    int           `json:"weight"`
-	Zone      string        `json:"zone"`
-	State     InstanceState `json:"state"`
-	Token     uint64        `json:"token"`
-	Lease     uint64        `json:"lease"`
-	Remaining durationJSON  `json:"remaining"`
-	Owned     int           `json:"owned"`
-	Releasing int           `json:"releasing"`
-}
-
-func (j *instanceJSON) instance() PoolInstance {
+func poolInstanceOf(j apijson.ListedInstance) PoolInstance {
 	return PoolInstance{
-		ID: j.ID, Address: j.Address, Zone: j.Zone, Weight: j.Weight, State: j.State, Token: j.Token, Lease: j.Lease,
+		ID: j.ID, Address: j.Address, Zone: j.Zone, Weight: j.Weight, State: InstanceState(j.State), Token: j.Token, Lease: j.Lease,
 		Remaining: time.Duration(j.Remaining), Owned: j.Owned, Releasing: j.Releasing,
 	}
 }
 
-type ownerJSON struct {
-	Partition int          `json:"partition"`
-	Owner     string       `json:"owner"`
-	Address   string       `json:"address"`
-	Token     uint64       `json:"token"`
-	State     string       `json:"state"`
-	Remaining durationJSON `json:"remaining"`
-}
-
-func (j *ownerJSON) owner() PartitionOwner {
+func partitionOwnerOf(j apijson.Ownership) PartitionOwner {
 	return PartitionOwner{
-		Partition: j.Partition, Instance: j.Owner, Address: j.Address, Token: j.Token,
-		Releasing: j.State == "releasing", Remaining: time.Duration(j.Remaining),
+		Partition: j.Partition, Instance: cmp.Or(j.Instance, j.Owner), Address: apijson.Value(j.Address), Token: j.Token,
+		Releasing: j.State == releasing, Remaining: time.Duration(apijson.Value(j.Remaining)),
 	}
 }

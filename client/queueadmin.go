@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -117,7 +118,7 @@ type queueJSON struct {
 	OldestBlockedSeconds           int64  `json:"oldest_blocked_seconds"`
 	OldestBlockedGroup             string `json:"oldest_blocked_group"`
 	Paused                         bool
-	DeadRetention                  durationJSON `json:"dead_retention"`
+	DeadRetention                  apijson.Duration `json:"dead_retention"`
 }
 
 func (j *queueJSON) info(name string, revision uint64) QueueInfo {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -44,7 +45,7 @@ type jobInfoJSON struct {
 	ID64, Value64                   []byte
 	State                           JobState
 	Attempts                        int
-	Remaining                       durationJSON
+	Remaining                       apijson.Duration
 	RunAt                           time.Time `json:"run_at"`
 }
 

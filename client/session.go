@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -411,8 +412,8 @@ func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session
 		body: fmt.Appendf(nil, "{\"ttl\":%q}\n", sessionTTL), write: true, idempotent: true, noOverloadWait: true, onFailure: failed,
 		decode: func(a *response) error {
 			var doc struct {
-				Session uint64       `json:"session"`
-				TTL     durationJSON `json:"ttl"`
+				Session uint64           `json:"session"`
+				TTL     apijson.Duration `json:"ttl"`
 			}
 			if err := decodeJSON(a, &doc); err != nil {
 				return err

@@ -297,15 +297,15 @@ func ruleOf(j *apijson.Rule) TokenRule {
 }
 
 type tokenJSON struct {
-	ID        string         `json:"id"`
-	Name      string         `json:"name"`
-	Admin     bool           `json:"admin"`
-	Metrics   bool           `json:"metrics"`
-	Rules     []apijson.Rule `json:"rules"`
-	Age       durationJSON   `json:"age"`
-	Remaining durationJSON   `json:"remaining"`
-	Join      bool           `json:"join"`
-	UsedBy    string         `json:"used_by"`
+	ID        string           `json:"id"`
+	Name      string           `json:"name"`
+	Admin     bool             `json:"admin"`
+	Metrics   bool             `json:"metrics"`
+	Rules     []apijson.Rule   `json:"rules"`
+	Age       apijson.Duration `json:"age"`
+	Remaining apijson.Duration `json:"remaining"`
+	Join      bool             `json:"join"`
+	UsedBy    string           `json:"used_by"`
 
 	Certificate string `json:"certificate"`
 }

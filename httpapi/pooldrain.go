@@ -5,10 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/httpapi/internal/encode"
-	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
@@ -83,17 +81,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		p.Unknown = true
 		return p
 	}
-	b := encode.AppendText([]byte{'{'}, "id", id)
-	b = encode.AppendText(append(b, ','), "state", string(d.state))
-	b = encode.AppendNumber(b, `,"partitions":`, uint64(d.partitions))
-	b = append(b, `,"waiting_for":[`...)
-	for i, follower := range d.waitingFor {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = strictjson.AppendString(b, follower)
-	}
-	c.respond(http.StatusOK, media.JSON, append(b, ']', '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Drain{ID: id, State: string(d.state), Partitions: d.partitions, WaitingFor: d.waitingFor})
 	return nil
 }
 
@@ -114,8 +102,7 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 	if _, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{PoolDrain: undo}})); p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"undrained":true,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Done{Undrained: true, Revision: c.revision})
 	return nil
 }
 

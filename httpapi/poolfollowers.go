@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/encode"
-	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -66,10 +66,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	if !result.GetTxn().GetSucceeded() {
 		return noPool(pool)
 	}
-	b := encode.AppendText([]byte{'{'}, "id", id)
-	b = encode.AppendNumber(b, `,"revision":`, report.Revision)
-	b = encode.AppendDuration(b, `,"ttl":`, ttlMS)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Follower{ID: id, Revision: report.Revision, TTL: apijson.Milliseconds(ttlMS)})
 	return nil
 }
 
@@ -87,9 +84,7 @@ func (s *Server) deleteFollower(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"deleted":`, result.GetDelete().GetDeleted())
-	b = encode.AppendNumber(b, `,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Counted{Deleted: new(result.GetDelete().GetDeleted()), Revision: c.revision})
 	return nil
 }
 

@@ -3,11 +3,11 @@ package httpapi
 import (
 	"net/http"
 
-	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )
@@ -152,8 +152,7 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 	if _, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolLeave{PoolLeave: leave}})); p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"left":true,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Done{Left: true, Revision: c.revision})
 	return nil
 }
 
@@ -176,8 +175,6 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 		}
 		released = uint64(result.Released)
 	}
-	b := encode.AppendNumber(nil, `{"released":`, released)
-	b = encode.AppendNumber(b, `,"revision":`, c.shownRevision())
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Counted{Released: &released, Revision: c.shownRevision()})
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
@@ -41,7 +42,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if !ok {
 		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted immediately afterwards")
 	}
-	c.respond(createdStatus(result), media.JSON, encode.Pool(&info))
+	c.respondJSON(createdStatus(result), encode.Pool(info))
 	return nil
 }
 
@@ -62,8 +63,7 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 	if _, p := proposePool(c, c.stamp(command)); p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"deleted":true,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Done{Deleted: true, Revision: c.revision})
 	return nil
 }
 
@@ -247,7 +247,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: retry shortly, or add an instance to the pool"}
 	}
-	c.respond(http.StatusOK, media.JSON, encode.Owner(partition, &owned, instance.Address))
+	c.respondJSON(http.StatusOK, encode.Owner(partition, owned, instance.Address))
 	return nil
 }
 

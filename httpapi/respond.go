@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -12,6 +10,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/media"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -208,13 +207,9 @@ func (d *document) end() {
 	}
 }
 
-// respondJSON responds with a small document of strings, integers and booleans, which always encode.
+// respondJSON responds with a document of package apijson whose size is bounded.
 func (c *call) respondJSON(status int, doc any) {
-	var body bytes.Buffer
-	e := json.NewEncoder(&body)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(doc)
-	c.respond(status, media.JSON, body.Bytes())
+	c.respond(status, media.JSON, append(apijson.Marshal(doc), '\n'))
 }
 
 // respondNotModified responds with 304 Not Modified.

@@ -31,8 +31,8 @@ type Resources struct {
 	MemoryLimitBytes uint64 `json:"memory_limit_bytes"`
 	DiskFreeBytes    uint64 `json:"disk_free_bytes"`
 	DiskSizeBytes    uint64 `json:"disk_size_bytes"`
-	DiskFull         bool   `json:"disk_full,omitempty"`
-	DiskStalled      bool   `json:"disk_stalled,omitempty"`
+	DiskFull         bool   `json:"disk_full,omitzero"`
+	DiskStalled      bool   `json:"disk_stalled,omitzero"`
 }
 
 // MemberAdded is the response to POST /v1/cluster/members.
@@ -62,7 +62,7 @@ type MemberChanged struct {
 	ID            string `json:"id"`
 	Changed       bool   `json:"changed"`
 	Index         uint64 `json:"index"`
-	UnknownMember bool   `json:"unknown_member,omitempty"`
+	UnknownMember bool   `json:"unknown_member,omitzero"`
 }
 
 // Transferred is the response to POST /v1/cluster/transfer.

@@ -13,14 +13,14 @@ type Status struct {
 	Twins           string      `json:"twins,omitempty"`
 	Term            uint64      `json:"term"`
 	RecoveredFrom   []string    `json:"recovered_from,omitempty"`
-	HoldLevel       uint64      `json:"hold_level,omitempty"`
+	HoldLevel       uint64      `json:"hold_level,omitzero"`
 	CommitIndex     uint64      `json:"commit_index"`
 	AppliedIndex    uint64      `json:"applied_index"`
 	Revision        uint64      `json:"revision"`
 	CompactRevision uint64      `json:"compact_revision"`
 	Keys            uint64      `json:"keys"`
 	Bytes           uint64      `json:"bytes"`
-	EvictableBytes  uint64      `json:"evictable_bytes,omitempty"`
+	EvictableBytes  uint64      `json:"evictable_bytes,omitzero"`
 	QuotaBytes      uint64      `json:"quota_bytes"`
 	ReservedBytes   uint64      `json:"reserved_bytes"`
 	Watchers        uint64      `json:"watchers"`

@@ -1,11 +1,11 @@
 package encode
 
 import (
-	"encoding/json"
 	"slices"
 
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/store"
 )
 
@@ -17,90 +17,47 @@ type PoolDetails struct {
 	Followers []Follower
 }
 
-// appendPool appends the fields of a pool.
-func appendPool(b []byte, p *store.PoolInfo) []byte {
-	b = AppendText(b, "name", p.Name)
-	b = AppendNumber(b, `,"partitions":`, uint64(p.Partitions))
-	b = AppendDuration(b, `,"ttl":`, p.TTLMS)
-	b = AppendNumber(b, `,"moves":`, uint64(p.Moves))
-	b = AppendDuration(b, `,"settle":`, p.SettleMS)
-	b = AppendDuration(b, `,"handover":`, p.HandoverMS)
-	b = AppendNumber(b, `,"instance_count":`, uint64(p.Instances))
-	b = AppendNumber(b, `,"draining":`, uint64(p.Draining))
-	b = AppendNumber(b, `,"owned":`, uint64(p.Owned))
-	b = AppendNumber(b, `,"releasing":`, uint64(p.Releasing))
-	if p.BalanceMS > 0 {
-		b = AppendDuration(b, `,"balance_in":`, p.BalanceMS)
+// Pool returns the settings and counts of a pool.
+func Pool(p store.PoolInfo) apijson.Pool {
+	return apijson.Pool{
+		Name: p.Name, Partitions: p.Partitions, TTL: apijson.Milliseconds(p.TTLMS), Moves: p.Moves,
+		Settle: apijson.Milliseconds(p.SettleMS), Handover: apijson.Milliseconds(p.HandoverMS), BalanceIn: apijson.Milliseconds(p.BalanceMS),
+		InstanceCount: p.Instances, Draining: p.Draining, Owned: p.Owned, Releasing: p.Releasing,
 	}
-	return b
 }
 
-// appendInstance appends the fields that every response about an instance has.
-func appendInstance(b []byte, in *store.InstanceInfo) []byte {
-	b = AppendText(b, "id", in.ID)
-	b = AppendText(append(b, ','), "address", in.Address)
-	b = AppendNumber(b, `,"weight":`, uint64(in.Weight))
-	b = AppendText(append(b, ','), "zone", in.Zone)
-	b = AppendText(append(b, ','), "state", string(in.State))
-	b = AppendNumber(b, `,"token":`, in.Token)
-	return AppendNumber(b, `,"lease":`, in.Lease)
+func instance(in store.InstanceInfo) apijson.Instance {
+	return apijson.Instance{ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: string(in.State), Token: in.Token, Lease: in.Lease}
 }
 
-// appendMember appends an instance as an element of its pool's list.
-func appendMember(b []byte, in *store.InstanceInfo) []byte {
-	b = appendInstance(append(b, '{'), in)
-	b = AppendDuration(b, `,"remaining":`, in.RemainingMS)
-	b = AppendNumber(b, `,"owned":`, uint64(in.Partitions))
-	return append(AppendNumber(b, `,"releasing":`, uint64(in.Releasing)), '}')
-}
-
-// appendOwnership appends the token and the state of an ownership.
-func appendOwnership(b []byte, o *store.OwnershipInfo) []byte {
-	b = AppendNumber(b, `"token":`, o.Token)
-	if !o.Releasing {
-		return append(b, `,"state":"owned"`...)
-	}
-	return AppendDuration(append(b, `,"state":"releasing"`...), `,"remaining":`, o.RemainingMS)
-}
-
-// Pool encodes the settings and counts of a pool.
-func Pool(info *store.PoolInfo) []byte {
-	b := appendPool([]byte{'{'}, info)
-	return append(b, '}', '\n')
+func ownership(o store.OwnershipInfo, owner string) apijson.Ownership {
+	return apijson.NewOwnership(o.Partition, owner, o.Token, o.Releasing, apijson.Milliseconds(o.RemainingMS))
 }
 
 // Pools writes a list of pools.
 func (w *Writer) Pools(revision uint64, pools []store.PoolInfo) {
-	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
-	w.Buf.B = append(w.Buf.B, `,"pools":`...)
-	w.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	w.document(apijson.Pools{Revision: revision, Pools: apijson.ListOf(pools, Pool)})
 }
 
 // Pool writes a pool with its instances, owners and followers.
 func (w *Writer) Pool(pool *PoolDetails) {
-	w.Buf.B = appendPool(append(w.Buf.B, '{'), &pool.Info)
-	w.Buf.B = append(w.Buf.B, `,"instances":`...)
-	w.appendArray(len(pool.Instances), func(b []byte, i int) []byte { return appendMember(b, &pool.Instances[i]) })
-	w.Buf.B = append(w.Buf.B, `,"owners":`...)
-	w.appendArray(len(pool.Owned), func(b []byte, i int) []byte {
-		o := &pool.Owned[i]
-		b = AppendNumber(b, `{"partition":`, uint64(o.Partition))
-		b = AppendText(append(b, ','), "owner", o.Owner)
-		return append(appendOwnership(append(b, ','), o), '}')
+	w.document(apijson.PoolStatus{
+		Pool: Pool(pool.Info),
+		Instances: apijson.ListOf(pool.Instances, func(in store.InstanceInfo) apijson.ListedInstance {
+			return apijson.ListedInstance{Instance: instance(in), Remaining: apijson.Milliseconds(in.RemainingMS), Owned: in.Partitions, Releasing: in.Releasing}
+		}),
+		Owners: apijson.ListOf(pool.Owned, func(o store.OwnershipInfo) apijson.Ownership { return ownership(o, o.Owner) }),
+		Followers: apijson.ListOf(pool.Followers, func(f Follower) apijson.Follower {
+			return apijson.Follower{ID: f.ID, Revision: f.Latest(), Down: f.Down}
+		}),
 	})
-	w.Buf.B = append(w.Buf.B, `,"followers":`...)
-	w.appendArray(len(pool.Followers), func(b []byte, i int) []byte { return appendFollower(b, &pool.Followers[i]) })
-	w.Buf.B = append(w.Buf.B, '}', '\n')
 }
 
-// Owner encodes the owner of a partition.
-func Owner(partition uint64, owned *store.OwnershipInfo, address string) []byte {
-	b := AppendNumber(nil, `{"partition":`, partition)
-	b = AppendText(append(b, ','), "instance", owned.Owner)
-	b = AppendText(append(b, ','), "address", address)
-	b = appendOwnership(append(b, ','), owned)
-	return append(b, '}', '\n')
+// Owner returns the owner of a partition.
+func Owner(partition uint64, owned store.OwnershipInfo, address string) apijson.Ownership {
+	o := ownership(owned, "")
+	o.Partition, o.Instance, o.Address = int(partition), owned.Owner, &address
+	return o
 }
 
 // Targets writes a pool's instances in the format of Prometheus' http_sd.
@@ -132,27 +89,10 @@ func (f *Follower) Finished(instance string, revision uint64) bool {
 	return f.Revision >= revision || f.Applied >= revision && !slices.Contains(f.Busy, instance)
 }
 
-// appendFollower appends a follower as an element of its pool's list.
-func appendFollower(b []byte, f *Follower) []byte {
-	b = AppendText(append(b, '{'), "id", f.ID)
-	b = AppendNumber(b, `,"revision":`, f.Latest())
-	if len(f.Down) > 0 {
-		down, _ := json.Marshal(f.Down) // strings always encode
-		b = append(append(b, `,"down":`...), down...)
-	}
-	return append(b, '}')
-}
-
 // Instance writes an instance and what it owns, given the pool's number of partitions.
 func (w *Writer) Instance(in *store.InstanceInfo, owned []store.OwnershipInfo, partitions int) {
-	b := appendInstance(append(w.Buf.B, '{'), in)
-	b = AppendDuration(b, `,"ttl":`, in.TTLMS)
-	b = AppendDuration(b, `,"handover":`, in.HandoverMS)
-	b = AppendNumber(b, `,"partition_count":`, uint64(partitions))
-	w.Buf.B = append(b, `,"partitions":`...)
-	w.appendArray(len(owned), func(b []byte, i int) []byte {
-		b = AppendNumber(b, `{"partition":`, uint64(owned[i].Partition))
-		return append(appendOwnership(append(b, ','), &owned[i]), '}')
+	w.document(apijson.InstanceStatus{
+		Instance: instance(*in), TTL: apijson.Milliseconds(in.TTLMS), Handover: apijson.Milliseconds(in.HandoverMS), PartitionCount: partitions,
+		Partitions: apijson.ListOf(owned, func(o store.OwnershipInfo) apijson.Ownership { return ownership(o, "") }),
 	})
-	w.Buf.B = append(w.Buf.B, '}', '\n')
 }

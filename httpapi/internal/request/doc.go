@@ -12,7 +12,7 @@
 //
 // # Reading order
 //
-//   - Building blocks: limits.go, query.go, body.go, decoder.go, durations.go.
+//   - Building blocks: limits.go, query.go, body.go, decoder.go, unmarshal.go, durations.go.
 //   - Headers: precondition.go, identity.go, fingerprint.go, keyedwrite.go, guard.go.
 //   - Keys and transactions: keys.go, range.go, ops.go, txn.go, batch.go, wire.go.
 //   - The other files hold one resource each.

@@ -24,15 +24,22 @@ const (
 	defaultSessionTTL = time.Minute
 )
 
-// parseDuration parses a duration and returns it in milliseconds, the unit of the replicated clock. If the text
-// is malformed or out of bounds, wrong describes the error. A positive duration is rounded up to a whole
-// millisecond, and raised to least if it is shorter, because clients compute durations from deadlines.
+const notADuration = `is not a duration such as "10s", "1.5h" or "30d"`
+
+// parseDuration is boundDuration for text, which may be malformed.
 func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
 	d, err := units.ParseDuration(text)
-	switch {
-	case err != nil:
-		return 0, `is not a duration such as "10s", "1.5h" or "30d"`
-	case d <= 0 && d < least, d > most:
+	if err != nil {
+		return 0, notADuration
+	}
+	return boundDuration(d, least, most)
+}
+
+// boundDuration returns a duration in milliseconds, the unit of the replicated clock. If it is out of bounds,
+// wrong describes the error. A positive duration is rounded up to a whole millisecond, and raised to least if
+// it is shorter, because clients compute durations from deadlines.
+func boundDuration(d, least, most time.Duration) (ms uint64, wrong string) {
+	if d <= 0 && d < least || d > most {
 		return 0, "must be from " + formatBound(least) + " to " + formatBound(most)
 	}
 	return uint64((max(d, least) + time.Millisecond - 1) / time.Millisecond), ""

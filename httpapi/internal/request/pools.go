@@ -1,11 +1,13 @@
 package request
 
 import (
+	"cmp"
 	"math"
 	"net/netip"
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -22,55 +24,22 @@ const (
 // releaseBytes is the maximum body size of a release request, which may list every partition of a pool.
 const releaseBytes = 512 << 10
 
-// The indexes in poolFields.
-const (
-	poolPartitions = iota
-	poolTTL
-	poolMoves
-	poolSettle
-	poolHandover
-)
-
-var poolFields = []string{
-	poolPartitions: "partitions", poolTTL: "ttl", poolMoves: "moves", poolSettle: "settle", poolHandover: "handover",
-}
-
 // Pool decodes the settings of a pool.
 func Pool(name string, body Body) (*trivetpb.PoolPut, *trivetpb.Problem) {
-	put := &trivetpb.PoolPut{Name: []byte(name)}
-	_, p := body.decode(SmallDocumentBytes, form{poolFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case poolPartitions:
-			put.Partitions, err = d.positiveUint32()
-		case poolTTL:
-			put.TtlMs, err = d.duration(minTTL, maxTTL)
-		case poolMoves:
-			put.Moves, err = d.positiveUint32()
-		case poolSettle:
-			var ms uint64
-			ms, err = d.duration(0, maxSettle)
-			put.SettleMs = &ms
-		case poolHandover:
-			put.HandoverMs, err = d.duration(minHandover, maxHandover)
-		}
-		return err
-	}})
-	return put, p
-}
-
-// The indexes in instanceFields.
-const (
-	instanceAddress = iota
-	instanceWeight
-	instanceZone
-	instanceToken
-	instanceReplace
-	instanceDrained
-)
-
-var instanceFields = []string{
-	instanceAddress: "address", instanceWeight: "weight", instanceZone: "zone", instanceToken: "token", instanceReplace: "replace",
-	instanceDrained: "drained",
+	var doc apijson.PoolSettings
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	positive := func(field string, n *int) uint32 { // a command uses 0 for an omitted field
+		v.check(n == nil || *n > 0, "%s: must be 1 or more", field)
+		return v.uint32(field, apijson.Value(n), math.MaxUint32)
+	}
+	put := &trivetpb.PoolPut{
+		Name: []byte(name), Partitions: positive("partitions", doc.Partitions), TtlMs: v.duration("ttl", doc.TTL, minTTL, maxTTL),
+		Moves: positive("moves", doc.Moves), HandoverMs: v.duration("handover", doc.Handover, minHandover, maxHandover),
+	}
+	if doc.Settle != nil {
+		put.SettleMs = new(v.duration("settle", doc.Settle, 0, maxSettle))
+	}
+	return put, v.problem
 }
 
 // InstanceGiven records which of the fields that a renewal may omit were present in the request.
@@ -78,154 +47,51 @@ type InstanceGiven struct{ Address, Weight, Zone bool }
 
 // Instance decodes the registration or renewal of an instance.
 func Instance(pool, id string, body Body) (*trivetpb.PoolJoin, InstanceGiven, *trivetpb.Problem) {
-	join := &trivetpb.PoolJoin{Pool: []byte(pool), Id: []byte(id)}
-	given, p := body.decode(SmallDocumentBytes, form{instanceFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case instanceAddress:
-			join.Address, err = d.Raw()
-		case instanceWeight:
-			join.Weight, err = d.uint32()
-		case instanceZone:
-			join.Zone, err = d.Raw()
-		case instanceToken:
-			join.Token, err = d.token()
-		case instanceReplace:
-			join.Replace, err = d.Bool()
-		case instanceDrained:
-			join.Drained, err = d.Bool()
-		}
-		return err
-	}})
-	if p == nil && !given.Has(instanceAddress) && !given.Has(instanceToken) {
-		p = Invalid("field address is missing")
+	var doc apijson.Registration
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	address := apijson.Value(doc.Address)
+	join := &trivetpb.PoolJoin{
+		Pool: []byte(pool), Id: []byte(id), Address: []byte(address), Weight: v.uint32("weight", apijson.Value(doc.Weight), math.MaxUint32),
+		Zone: []byte(apijson.Value(doc.Zone)), Token: v.token("token", doc.Token), Replace: doc.Replace, Drained: doc.Drained,
 	}
-	if p == nil && isUnspecified(string(join.Address)) {
-		p = Invalid("address: %s is a listen address; use an address that other hosts can reach", strictjson.Shown(string(join.Address)))
-	}
-	return join, InstanceGiven{given.Has(instanceAddress), given.Has(instanceWeight), given.Has(instanceZone)}, p
+	v.require("address", doc.Address != nil || doc.Token != nil)
+	v.check(!isUnspecified(address), "address: %s is a listen address; use an address that other hosts can reach", strictjson.Shown(address))
+	return join, InstanceGiven{doc.Address != nil, doc.Weight != nil, doc.Zone != nil}, v.problem
 }
-
-// The indexes of the fields of a released partition.
-const (
-	releasePartition = iota
-	releaseToken
-)
-
-var (
-	releaseFields  = []string{"partitions"}
-	releasedFields = []string{releasePartition: "partition", releaseToken: "token"}
-)
 
 // Release decodes the partitions that an owner releases.
 func Release(pool string, body Body) (*trivetpb.PoolRelease, *trivetpb.Problem) {
+	var doc apijson.Release
+	v := body.unmarshal(releaseBytes, &doc)
+	v.require("partitions", doc.Partitions != nil)
+	v.check(len(doc.Partitions) <= MaxPartitions, "partitions: has more than %d entries, the maximum for a pool", MaxPartitions)
 	release := &trivetpb.PoolRelease{Pool: []byte(pool)}
-	_, p := body.decode(releaseBytes, form{releaseFields, strictjson.Fields(0), func(d *decoder, _ int) *strictjson.Error {
-		return d.Array(func() *strictjson.Error {
-			if len(release.Partitions) == MaxPartitions {
-				return d.Fail("has more than %d entries, the maximum for a pool", MaxPartitions)
-			}
-			var partition uint32
-			var token uint64
-			seen, err := d.Object(releasedFields, func(place int) (err *strictjson.Error) {
-				if place == releasePartition {
-					partition, err = d.partition()
-				} else {
-					token, err = d.token()
-				}
-				return err
-			})
-			if missing := strictjson.Fields(releasePartition, releaseToken) &^ seen; err == nil && missing != 0 {
-				err = d.Fail("field %s is missing", missing.First(releasedFields))
-			}
-			release.Partitions, release.Tokens = append(release.Partitions, partition), append(release.Tokens, token)
-			return err
-		})
-	}})
-	return release, p
+	each(v, "partitions", doc.Partitions, func(r apijson.ReleasedPartition) {
+		release.Partitions = append(release.Partitions, v.uint32(".partition", apijson.Value(r.Partition), MaxPartitions-1))
+		release.Tokens = append(release.Tokens, v.token(".token", r.Token))
+		v.check(r.Partition != nil, ": field partition is missing")
+		v.check(r.Token != nil, ": field token is missing")
+	})
+	return release, v.problem
 }
-
-// The indexes in followerFields.
-const (
-	followerRevision = iota
-	followerTTL
-	followerApplied
-	followerBusy
-	followerMoving
-	followerDown
-)
-
-var (
-	followerFields = []string{
-		followerRevision: "revision", followerTTL: "ttl", followerApplied: "applied", followerBusy: "busy", followerMoving: "moving", followerDown: "down",
-	}
-	downFields = []string{"instance", "reason"}
-)
 
 // defaultFollowerTTL applies if the request has no ttl.
 const defaultFollowerTTL = 10 * time.Second
 
 // Follower decodes a follower's report and its TTL.
 func Follower(body Body) (f FollowerReport, ttlMS uint64, _ *trivetpb.Problem) {
-	ttlMS = uint64(defaultFollowerTTL / time.Millisecond)
-	_, p := body.decode(followerBytes, form{followerFields, strictjson.Fields(followerRevision), func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case followerRevision:
-			f.Revision, err = d.Uint(MaxNumber)
-		case followerTTL:
-			ttlMS, err = d.duration(minTTL, maxTTL)
-		case followerApplied:
-			f.Applied, err = d.Uint(MaxNumber)
-		case followerBusy:
-			err = d.Array(func() *strictjson.Error {
-				id, err := d.Text()
-				f.Busy = append(f.Busy, id)
-				return err
-			})
-		case followerMoving:
-			f.Moving = []uint32{}
-			err = d.Array(func() *strictjson.Error {
-				n, err := d.partition()
-				f.Moving = append(f.Moving, n)
-				return err
-			})
-		case followerDown:
-			err = d.Array(func() *strictjson.Error {
-				var values [2]string
-				_, err := d.Object(downFields, func(place int) (err *strictjson.Error) {
-					values[place], err = d.Text()
-					return err
-				})
-				f.Down = append(f.Down, DownInstance{values[0], values[1]})
-				return err
-			})
-		}
-		return err
-	}})
-	return f, ttlMS, p
-}
-
-// uint32 decodes a non-negative integer of 32 bits.
-func (d *decoder) uint32() (uint32, *strictjson.Error) {
-	n, err := d.Uint(math.MaxUint32)
-	return uint32(n), err
-}
-
-// positiveUint32 decodes a positive 32-bit integer. It rejects 0, which a command uses for an omitted field.
-func (d *decoder) positiveUint32() (uint32, *strictjson.Error) {
-	n, err := d.uint32()
-	if err == nil && n == 0 {
-		err = d.Fail("must be 1 or more")
+	var doc struct {
+		FollowerReport
+		Revision *uint64           `json:"revision"`
+		TTL      *apijson.Duration `json:"ttl"`
 	}
-	return n, err
-}
-
-// token decodes a fencing token, which must be positive.
-func (d *decoder) token() (uint64, *strictjson.Error) {
-	n, err := d.Uint(MaxNumber)
-	if err == nil && n == 0 {
-		err = d.Fail("must be a positive token")
-	}
-	return n, err
+	v := body.unmarshal(followerBytes, &doc)
+	f = doc.FollowerReport
+	f.Revision, f.Applied = v.uint64("revision", apijson.Value(doc.Revision)), v.uint64("applied", f.Applied)
+	each(v, "moving", f.Moving, func(partition uint32) { v.uint32("", int(partition), MaxPartitions-1) })
+	ttlMS = v.duration("ttl", cmp.Or(doc.TTL, new(apijson.Duration(defaultFollowerTTL))), minTTL, maxTTL)
+	v.require("revision", doc.Revision != nil)
+	return f, ttlMS, v.problem
 }
 
 // partition decodes the number of a partition.
@@ -264,15 +130,9 @@ type FollowerReport struct {
 	// Applied is a later revision that is fully applied, except that the instances in Busy still have requests
 	// in flight.
 	Applied uint64   `json:"applied,omitzero"`
-	Busy    []string `json:"busy,omitzero"`
+	Busy    []string `json:"busy,omitempty"`
 	// Moving lists the releasing partitions that have requests in flight at Applied. It is nil unless
 	// the follower holds new requests for releasing partitions.
-	Moving []uint32       `json:"moving,omitzero"`
-	Down   []DownInstance `json:"down,omitzero"`
-}
-
-// DownInstance is a ready instance to which a follower sends no requests.
-type DownInstance struct {
-	Instance string `json:"instance"`
-	Reason   string `json:"reason"`
+	Moving []uint32               `json:"moving,omitzero"`
+	Down   []apijson.DownInstance `json:"down,omitempty"`
 }

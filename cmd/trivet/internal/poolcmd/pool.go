@@ -9,6 +9,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 // New returns the pool command.
@@ -36,30 +37,12 @@ with the pool.`,
 	return cmd
 }
 
-// poolJSON is a pool in the format of the HTTP API.
-type poolJSON struct {
-	Name          string `json:"name"`
-	Partitions    int    `json:"partitions"`
-	TTL           string `json:"ttl"`
-	Moves         int    `json:"moves"`
-	Settle        string `json:"settle"`
-	Handover      string `json:"handover"`
-	InstanceCount int    `json:"instance_count"`
-	Draining      int    `json:"draining"`
-	Owned         int    `json:"owned"`
-	Releasing     int    `json:"releasing"`
-	BalanceIn     string `json:"balance_in,omitempty"`
-}
-
-func poolJSONOf(p client.PoolInfo) poolJSON {
-	j := poolJSON{
-		Name: p.Name, Partitions: p.Partitions, TTL: p.TTL.String(), Moves: p.Moves, Settle: p.Settle.String(), Handover: p.Handover.String(),
+func poolJSON(p client.PoolInfo) apijson.Pool {
+	return apijson.Pool{
+		Name: p.Name, Partitions: p.Partitions, TTL: apijson.Duration(p.TTL), Moves: p.Moves,
+		Settle: apijson.Duration(p.Settle), Handover: apijson.Duration(p.Handover), BalanceIn: apijson.Duration(p.BalanceIn),
 		InstanceCount: p.InstanceCount, Draining: p.Draining, Owned: p.Owned, Releasing: p.Releasing,
 	}
-	if p.BalanceIn > 0 {
-		j.BalanceIn = p.BalanceIn.String()
-	}
-	return j
 }
 
 func newPoolCreate() *cobra.Command {
@@ -100,7 +83,7 @@ The number of partitions cannot be changed. The exit status is 1 if it differs.`
 			return err
 		}
 		if f.JSON {
-			return cli.AfterWrite(connect.NewJSON(cmd.OutOrStdout()).Encode(poolJSONOf(p)))
+			return cli.AfterWrite(apijson.Write(cmd.OutOrStdout(), poolJSON(p)))
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %d partitions, a ttl of %v, %d moves at once, %v to settle, %v for a handover\n",
 			p.Name, p.Partitions, p.TTL, p.Moves, p.Settle, p.Handover)
@@ -132,9 +115,8 @@ partitions and partitions being released. --json prints one object per line.`,
 			return err
 		}
 		if f.JSON {
-			encoder := connect.NewJSON(cmd.OutOrStdout())
 			for _, p := range pools {
-				if err := encoder.Encode(poolJSONOf(p)); err != nil {
+				if err := apijson.Write(cmd.OutOrStdout(), poolJSON(p)); err != nil {
 					return err
 				}
 			}
@@ -174,26 +156,14 @@ The exit status is 1 if the partition has no owner.`,
 			return err
 		}
 		if f.JSON {
-			return connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-				Partition int    `json:"partition"`
-				Instance  string `json:"instance"`
-				Address   string `json:"address"`
-				Token     uint64 `json:"token"`
-				State     string `json:"state"`
-			}{o.Partition, o.Instance, o.Address, o.Token, ownershipState(o)})
+			doc := apijson.NewOwnership(o.Partition, "", o.Token, o.Releasing, 0)
+			doc.Instance, doc.Address, doc.Remaining = o.Instance, &o.Address, nil
+			return apijson.Write(cmd.OutOrStdout(), doc)
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\t%s\t%d\t%d\n", o.Instance, o.Address, o.Partition, o.Token)
 		return err
 	})
 	return cmd
-}
-
-// ownershipState returns the state of a partition in the format of the HTTP API.
-func ownershipState(o client.PartitionOwner) string {
-	if o.Releasing {
-		return "releasing"
-	}
-	return "owned"
 }
 
 func newPoolDelete() *cobra.Command {

@@ -12,6 +12,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 func newPoolDescribe() *cobra.Command {
@@ -40,7 +41,7 @@ use, for example because it fails health checks there, is shown as down.
 			return err
 		}
 		if f.JSON {
-			return connect.NewJSON(cmd.OutOrStdout()).Encode(poolStatusJSONOf(p))
+			return apijson.Write(cmd.OutOrStdout(), poolStatusJSON(p))
 		}
 		return printPool(cmd.OutOrStdout(), p)
 	})
@@ -127,59 +128,21 @@ func share(in client.PoolInstance, most int) string {
 	return text
 }
 
-// poolStatusJSON is a whole pool in the format of the HTTP API.
-type poolStatusJSON struct {
-	poolJSON
-	Instances []instanceJSON `json:"instances"`
-	Owners    []ownerJSON    `json:"owners"`
-	Followers []followerJSON `json:"followers"`
-}
-
-type instanceJSON struct {
-	ID        string               `json:"id"`
-	Address   string               `json:"address"`
-	Weight    int                  `json:"weight"`
-	Zone      string               `json:"zone"`
-	State     client.InstanceState `json:"state"`
-	Token     uint64               `json:"token"`
-	Lease     uint64               `json:"lease"`
-	Remaining string               `json:"remaining"`
-	Owned     int                  `json:"owned"`
-	Releasing int                  `json:"releasing"`
-}
-
-type ownerJSON struct {
-	Partition int    `json:"partition"`
-	Owner     string `json:"owner"`
-	Token     uint64 `json:"token"`
-	State     string `json:"state"`
-	Remaining string `json:"remaining,omitempty"`
-}
-
-type followerJSON struct {
-	ID       string                `json:"id"`
-	Revision uint64                `json:"revision"`
-	Down     []client.DownInstance `json:"down,omitempty"`
-}
-
-func poolStatusJSONOf(p client.PoolStatus) poolStatusJSON {
-	// Empty lists must be [] in JSON, not null.
-	j := poolStatusJSON{poolJSON: poolJSONOf(p.PoolInfo), Instances: []instanceJSON{}, Owners: []ownerJSON{}, Followers: []followerJSON{}}
-	for _, in := range p.Instances {
-		j.Instances = append(j.Instances, instanceJSON{
-			ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: in.State, Token: in.Token, Lease: in.Lease,
-			Remaining: in.Remaining.String(), Owned: in.Owned, Releasing: in.Releasing,
-		})
+func poolStatusJSON(p client.PoolStatus) apijson.PoolStatus {
+	return apijson.PoolStatus{
+		Pool: poolJSON(p.PoolInfo),
+		Instances: apijson.ListOf(p.Instances, func(in client.PoolInstance) apijson.ListedInstance {
+			return apijson.ListedInstance{
+				Instance:  apijson.Instance{ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: string(in.State), Token: in.Token, Lease: in.Lease},
+				Remaining: apijson.Duration(in.Remaining), Owned: in.Owned, Releasing: in.Releasing,
+			}
+		}),
+		Owners: apijson.ListOf(p.Owners, func(o client.PartitionOwner) apijson.Ownership {
+			return apijson.NewOwnership(o.Partition, o.Instance, o.Token, o.Releasing, apijson.Duration(o.Remaining))
+		}),
+		Followers: apijson.ListOf(p.Followers, func(f client.PoolFollower) apijson.Follower {
+			down := apijson.Map(p.Down[f.ID], func(d client.DownInstance) apijson.DownInstance { return apijson.DownInstance(d) })
+			return apijson.Follower{ID: f.ID, Revision: f.Revision, Down: down}
+		}),
 	}
-	for _, o := range p.Owners {
-		owner := ownerJSON{Partition: o.Partition, Owner: o.Instance, Token: o.Token, State: ownershipState(o)}
-		if o.Releasing {
-			owner.Remaining = o.Remaining.String()
-		}
-		j.Owners = append(j.Owners, owner)
-	}
-	for _, f := range p.Followers {
-		j.Followers = append(j.Followers, followerJSON{f.ID, f.Revision, p.Down[f.ID]})
-	}
-	return j
 }

@@ -11,6 +11,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 // defaultDrain is the time limit for a drain, unless the pool's handover time requires more.
@@ -72,12 +73,7 @@ steps are printed to standard error.`,
 			return err
 		}
 		if f.JSON {
-			err = connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-				ID         string               `json:"id"`
-				State      client.InstanceState `json:"state"`
-				Partitions int                  `json:"partitions"`
-				WaitingFor []string             `json:"waiting_for"`
-			}{s.ID, s.State, s.Partitions, append([]string{}, s.WaitingFor...)})
+			err = apijson.Write(cmd.OutOrStdout(), apijson.Drain{ID: s.ID, State: string(s.State), Partitions: s.Partitions, WaitingFor: s.WaitingFor})
 		} else if s.Done() {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is %s: it receives no more traffic\n", connect.Printable(s.ID), s.State)
 		}
