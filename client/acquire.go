@@ -3,12 +3,12 @@ package client
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"time"
 	"unicode/utf8"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -203,7 +203,7 @@ func (a *acquisition) newRequest(wait time.Duration, deadline bool, before *lock
 		wait = max(wait, time.Millisecond)
 	}
 	k := &lockRequest{acquisition: a, wait: wait, began: time.Now()}
-	k.r = &request{op: a.op, method: http.MethodPost, path: lockPath(a.name), contentType: jsonType, write: true}
+	k.r = &request{op: a.op, method: http.MethodPost, path: lockPath(a.name), write: true}
 	if wait > 0 {
 		k.r.noTimeout, k.r.longPoll, k.r.nodeTimeout = true, true, lockAttemptTimeout
 		k.r.addedDeadline = !deadline
@@ -218,26 +218,20 @@ func (a *acquisition) newRequest(wait time.Duration, deadline bool, before *lock
 	if before != nil {
 		continues, k.continues = before.key, true
 	}
-	// Marshaling strings cannot fail.
-	k.r.body, _ = json.Marshal(struct {
-		TTL       string `json:"ttl"`
-		Wait      string `json:"wait"`
-		Owner     string `json:"owner,omitempty"`
-		Continues string `json:"continues,omitempty"`
-	}{a.ttl.String(), wait.String(), a.owner, continues})
+	k.r.setJSON(apijson.Acquire{TTL: new(apijson.Duration(a.ttl)), Wait: new(apijson.Duration(wait)), Owner: a.owner, Continues: apijson.UnlessZero(continues)})
 	if !a.leaves {
 		k.key = randomKey()
 		_ = k.r.identify([]IdempotencyOption{WithIdempotencyKey(k.key)}) // a random key is valid
 	}
 	k.r.decode = func(ans *response) error {
-		var doc holderJSON
+		var doc apijson.HeldLock
 		if err := decodeJSON(ans, &doc); err != nil {
 			return err
 		}
 		if doc.Token == 0 || doc.Lease == 0 || doc.TTL <= 0 {
 			return missing("token, lease or ttl")
 		}
-		k.held = doc.holder()
+		k.held = holderOf(doc.Holder)
 		return nil
 	}
 	return k

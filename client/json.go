@@ -48,16 +48,14 @@ func expectJSON[T any](r *request, required string, complete func(*T) bool) *T {
 	return doc
 }
 
+// isPage reports whether a list is present, has only complete elements, and is not empty unless it is the last page.
+func isPage[T any](list apijson.List[T], next string, complete func(*T) bool) bool {
+	elements := list.Slice()
+	return list != nil && (next == "" || len(elements) > 0) && !slices.ContainsFunc(elements, func(e T) bool { return !complete(&e) })
+}
+
 // setJSON sets the request body to a document of package apijson.
 func (r *request) setJSON(doc any) { r.contentType, r.body = jsonType, apijson.Marshal(doc) }
-
-// durationText formats milliseconds as a duration. It returns "" for 0, so that the JSON field is omitted.
-func durationText(ms uint64) string {
-	if ms == 0 {
-		return ""
-	}
-	return (time.Duration(ms) * time.Millisecond).String()
-}
 
 // mergeKeys merges a response's UTF-8 keys with its base64 keys. The inputs and the result are in byte order.
 func mergeKeys(text []string, coded [][]byte) []string {
@@ -88,7 +86,7 @@ type problemJSON struct {
 	Key             string `json:"key"`
 	Key64           []byte `json:"key64"`
 
-	Holder *holderJSON `json:"holder"`
+	Holder *apijson.Holder `json:"holder"`
 }
 
 // problem converts a member's problem document to an Error. It returns nil for any other response.
@@ -105,20 +103,10 @@ func (r *request) problem(n *node, a *response) *Error {
 	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, p.Key+string(p.Key64)
 	e.Remaining = time.Duration(p.RemainingMS) * time.Millisecond
 	if p.Holder != nil {
-		holder := p.Holder.holder()
-		e.Holder = &holder
+		e.Holder = new(holderOf(*p.Holder))
 	}
 	e.Node = nodeName(n, a.header)
 	return e
-}
-
-// bytesJSON returns b as text if it is valid UTF-8, and otherwise as bytes for the corresponding base64 field.
-func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
-	s := string(b)
-	if utf8.ValidString(s) {
-		return &s, nil
-	}
-	return nil, []byte(s)
 }
 
 type itemJSON struct {
@@ -156,4 +144,21 @@ func (j *itemJSON) item() (Item, error) {
 		return Item{}, errNoRevisions
 	}
 	return it, nil
+}
+
+// durationText formats milliseconds as a duration. It returns "" for 0, so that the JSON field is omitted.
+func durationText(ms uint64) string {
+	if ms == 0 {
+		return ""
+	}
+	return (time.Duration(ms) * time.Millisecond).String()
+}
+
+// bytesJSON returns b as text if it is valid UTF-8, and otherwise as bytes for the corresponding base64 field.
+func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
+	s := string(b)
+	if utf8.ValidString(s) {
+		return &s, nil
+	}
+	return nil, []byte(s)
 }

@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"net/http"
 	"strconv"
@@ -47,16 +45,8 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 	if e := firstOf(checkTTL(op, ttl), r.identify(opts)); e != nil {
 		return Lease{}, e
 	}
-	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"ttl\":%q}\n", roundTTL(ttl))
-	var lease Lease
-	r.decode = func(a *response) (err error) {
-		lease, err = leaseOf(a)
-		return err
-	}
-	if err := c.do(ctx, r); err != nil {
-		return Lease{}, err
-	}
-	return lease, nil
+	r.setJSON(apijson.Grant{TTL: new(apijson.Duration(roundTTL(ttl)))})
+	return c.askLease(ctx, r)
 }
 
 // LeaseKeepAlive renews a lease once. A renewal is idempotent, so it is retried even if its outcome is unknown.
@@ -70,21 +60,19 @@ func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 // defaults.
 func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Duration, with *keptCredential) (Lease, error) {
 	op := "keep alive " + describeLease(id)
-	var lease Lease
-	r := &request{
-		op: op, method: http.MethodPut, path: leasePath(id), write: true, idempotent: true, nodeTimeout: timeout, kept: with,
-		decode: func(a *response) (err error) {
-			lease, err = leaseOf(a)
-			return err
-		},
-	}
 	if e := checkLeaseID(op, id); e != nil {
 		return Lease{}, e
 	}
+	return c.askLease(ctx, &request{op: op, method: http.MethodPut, path: leasePath(id), write: true, idempotent: true, nodeTimeout: timeout, kept: with})
+}
+
+// askLease sends a request that grants or renews a lease.
+func (c *Client) askLease(ctx context.Context, r *request) (Lease, error) {
+	doc := expectJSON(r, "lease or ttl", isLease)
 	if err := c.do(ctx, r); err != nil {
 		return Lease{}, err
 	}
-	return lease, nil
+	return Lease{ID: doc.ID, TTL: time.Duration(doc.TTL)}, nil
 }
 
 // LeaseRevoke revokes a lease and atomically deletes its keys. It returns [ErrLeaseNotFound] if the
@@ -100,10 +88,7 @@ func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...Idempotency
 	}
 	var result DeleteResult
 	r.decode = func(a *response) error {
-		var doc struct {
-			Revision uint64
-			Deleted  *uint64
-		}
+		var doc apijson.Counted
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
 		}
@@ -129,17 +114,12 @@ func (c *Client) LeaseInfo(ctx context.Context, id uint64, opts ...Freshness) (L
 	if e := firstOf(checkLeaseID(op, id), p.addFreshness(op, c.Revision(), &r.query)); e != nil {
 		return LeaseInfo{}, e
 	}
-	var info LeaseInfo
-	r.decode = func(a *response) (err error) {
-		var doc leaseJSON
-		if err = decodeJSON(a, &doc); err == nil {
-			info, err = doc.info()
-		}
-		return err
-	}
+	doc := expectJSON(r, "lease or ttl", func(j *apijson.LeaseStatus) bool { return isLease(&j.Lease) })
 	if err := c.do(ctx, r); err != nil {
 		return LeaseInfo{}, err
 	}
+	info := leaseInfoOf(doc.LeaseInfo)
+	info.Keys, info.MoreKeys = mergeKeys(doc.Keys.Slice(), doc.Keys64.Slice()), doc.More
 	return info, nil
 }
 
@@ -165,36 +145,14 @@ func (c *Client) leases(ctx context.Context, opts []Freshness, visit func(LeaseI
 		if cursor != "" {
 			r.query.add("cursor", cursor)
 		}
-		var doc struct {
-			Leases *[]leaseJSON `json:"leases"`
-			Next   string       `json:"next"`
-		}
-		var page []LeaseInfo
-		r.decode = func(a *response) error {
-			doc.Leases, doc.Next, page = nil, "", nil
-			if err := decodeJSON(a, &doc); err != nil {
-				return err
-			}
-			if doc.Leases == nil {
-				return missing("leases")
-			}
-			if doc.Next != "" && len(*doc.Leases) == 0 {
-				return errors.New("empty page before the end of the list")
-			}
-			for i := range *doc.Leases {
-				info, err := (*doc.Leases)[i].info()
-				if err != nil {
-					return err
-				}
-				page = append(page, info)
-			}
-			return nil
-		}
+		doc := expectJSON(r, "complete list of leases", func(j *apijson.Leases) bool {
+			return isPage(j.Leases, j.Next, func(l *apijson.LeaseInfo) bool { return isLease(&l.Lease) })
+		})
 		if err := c.do(ctx, r); err != nil {
 			return err
 		}
-		for _, info := range page {
-			if !visit(info) {
+		for info := range doc.Leases {
+			if !visit(leaseInfoOf(info)) {
 				return nil
 			}
 		}
@@ -244,45 +202,11 @@ func checkLeaseID(op string, id uint64) *Error {
 	return nil
 }
 
-// leaseJSON is the JSON form of a lease.
-type leaseJSON struct {
-	Lease     uint64           `json:"lease"`
-	TTL       apijson.Duration `json:"ttl"`
-	Remaining apijson.Duration `json:"remaining"`
-	ExpiresAt time.Time        `json:"expires_at"`
-	KeyCount  uint64           `json:"key_count"`
-	Lock      string           `json:"lock"`
-	Lock64    []byte           `json:"lock64"`
-	Pool      string           `json:"pool"`
-	Keys      []string         `json:"keys"`
-	Keys64    [][]byte         `json:"keys64"`
-	More      bool             `json:"more"`
-}
+func isLease(j *apijson.Lease) bool { return j.ID != 0 && j.TTL > 0 }
 
-func (j *leaseJSON) lease() (Lease, error) {
-	if j.Lease == 0 || j.TTL <= 0 {
-		return Lease{}, missing("lease or ttl")
+func leaseInfoOf(j apijson.LeaseInfo) LeaseInfo {
+	return LeaseInfo{
+		Lease: Lease{ID: j.ID, TTL: time.Duration(j.TTL)}, Remaining: time.Duration(apijson.Value(j.Remaining)), ExpiresAt: j.ExpiresAt,
+		KeyCount: j.KeyCount, Lock: apijson.Join(j.Lock, j.Lock64), Pool: j.Pool,
 	}
-	return Lease{ID: j.Lease, TTL: time.Duration(j.TTL)}, nil
-}
-
-func (j *leaseJSON) info() (LeaseInfo, error) {
-	lease, err := j.lease()
-	info := LeaseInfo{
-		Lease: lease, Remaining: time.Duration(j.Remaining), ExpiresAt: j.ExpiresAt, KeyCount: j.KeyCount, Lock: j.Lock, Pool: j.Pool,
-		Keys: mergeKeys(j.Keys, j.Keys64), MoreKeys: j.More,
-	}
-	if len(j.Lock64) > 0 {
-		info.Lock = string(j.Lock64)
-	}
-	return info, err
-}
-
-// leaseOf decodes a lease.
-func leaseOf(a *response) (Lease, error) {
-	var doc leaseJSON
-	if err := decodeJSON(a, &doc); err != nil {
-		return Lease{}, err
-	}
-	return doc.lease()
 }

@@ -2,11 +2,12 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strconv"
 	"sync"
 	"time"
+
+	"trivet/internal/apijson"
 )
 
 // Lock is a distributed lock acquired with [Client.Lock] or [Client.TryLock]. It is held until it
@@ -79,21 +80,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // releaseRequest returns a request that releases the lock held with token. An idempotency key makes it safe to
 // retry.
 func releaseRequest(name string, token uint64) *request {
-	r := &request{
-		op: "unlock " + quoteShort(name), method: http.MethodDelete, path: lockPath(name), write: true,
-		decode: func(a *response) error {
-			var doc struct {
-				Released bool `json:"released"`
-			}
-			if err := decodeJSON(a, &doc); err != nil {
-				return err
-			}
-			if !doc.Released {
-				return missing("released")
-			}
-			return nil
-		},
-	}
+	r := &request{op: "unlock " + quoteShort(name), method: http.MethodDelete, path: lockPath(name), write: true}
+	expectJSON(r, "released", func(j *apijson.Done) bool { return j.Released })
 	r.query.add("token", strconv.FormatUint(token, 10))
 	_ = r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())}) // a random key is valid
 	return r
@@ -107,21 +95,10 @@ func (c *Client) releaseInBackground(name string, token uint64) {
 
 // keepLock renews the lock's TTL.
 func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTimeout time.Duration) error {
-	return c.do(ctx, &request{
-		op: "keep alive " + describeLock(name), method: http.MethodPut, path: lockPath(name),
-		contentType: jsonType, body: fmt.Appendf(nil, "{\"token\":%d}\n", token),
-		write: true, idempotent: true, nodeTimeout: nodeTimeout,
-		decode: func(a *response) error {
-			var doc holderJSON
-			if err := decodeJSON(a, &doc); err != nil {
-				return err
-			}
-			if doc.Token != token {
-				return missing("token")
-			}
-			return nil
-		},
-	})
+	r := &request{op: "keep alive " + describeLock(name), method: http.MethodPut, path: lockPath(name), write: true, idempotent: true, nodeTimeout: nodeTimeout}
+	r.setJSON(apijson.LockRenewal{Token: &token})
+	expectJSON(r, "token", func(j *apijson.HeldLock) bool { return j.Token == token })
+	return c.do(ctx, r)
 }
 
 // locked returns a Lock for an acquired lock and starts renewing it. sent is when the request that last started

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"net/http"
 	"strings"
@@ -44,29 +43,11 @@ func (c *Client) GetLock(ctx context.Context, name string, opts ...Freshness) (L
 	if e := firstOf(checkLockName(op, name), p.addFreshness(op, c.Revision(), &r.query)); e != nil {
 		return LockInfo{}, e
 	}
-	var info LockInfo
-	r.decode = func(a *response) error {
-		var doc struct {
-			Queue   *[]holderJSON `json:"queue"`
-			Holder  *holderJSON   `json:"holder"`
-			Waiting uint64        `json:"waiting"`
-		}
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Queue == nil {
-			return missing("queue")
-		}
-		info = LockInfo{Name: name, Holder: doc.Holder.info(), Waiting: doc.Waiting}
-		for i := range *doc.Queue {
-			info.Queue = append(info.Queue, (*doc.Queue)[i].holder())
-		}
-		return nil
-	}
+	doc := expectJSON(r, "queue", func(j *apijson.Lock) bool { return j.Queue != nil })
 	if err := c.do(ctx, r); err != nil {
 		return LockInfo{}, err
 	}
-	return info, nil
+	return lockInfoOf(name, *doc), nil
 }
 
 // Locks returns an iterator over the held locks whose names start with prefix, in byte order. It
@@ -95,44 +76,18 @@ func (c *Client) locks(ctx context.Context, prefix string, opts []Freshness, vis
 		if cursor != "" {
 			r.query.add("cursor", cursor)
 		}
-		var page []LockInfo
-		r.decode = func(a *response) error {
-			var doc struct {
-				Locks *[]struct {
-					Name    string      `json:"name"`
-					Name64  []byte      `json:"name64"`
-					Holder  *holderJSON `json:"holder"`
-					Waiting uint64      `json:"waiting"`
-				} `json:"locks"`
-				Next string `json:"next"`
-			}
-			if err := decodeJSON(a, &doc); err != nil {
-				return err
-			}
-			if doc.Locks == nil {
-				return missing("locks")
-			}
-			if doc.Next != "" && len(*doc.Locks) == 0 {
-				return errors.New("empty page before the end of the list")
-			}
-			page, cursor = nil, doc.Next
-			for _, l := range *doc.Locks {
-				if l.Holder == nil {
-					return missing("holder")
-				}
-				page = append(page, LockInfo{Name: l.Name + string(l.Name64), Holder: l.Holder.info(), Waiting: l.Waiting})
-			}
-			return nil
-		}
+		doc := expectJSON(r, "complete list of locks", func(j *apijson.Locks) bool {
+			return isPage(j.Locks, j.Next, func(l *apijson.Lock) bool { return l.Holder != nil })
+		})
 		if err := c.do(ctx, r); err != nil {
 			return err
 		}
-		for _, info := range page {
-			if !visit(info) {
+		for l := range doc.Locks {
+			if !visit(lockInfoOf(apijson.Join(l.Name, l.Name64), l)) {
 				return nil
 			}
 		}
-		if cursor == "" {
+		if cursor = doc.Next; cursor == "" {
 			return nil
 		}
 	}
@@ -142,27 +97,19 @@ func lockPath(name string) string { return locksPrefix + escaped(name) }
 
 func describeLock(name string) string { return "lock " + quoteShort(name) }
 
-// holderJSON is the JSON form of a LockHolder.
-type holderJSON struct {
-	Token     uint64           `json:"token"`
-	Lease     uint64           `json:"lease"`
-	Owner     string           `json:"owner"`
-	TTL       apijson.Duration `json:"ttl"`
-	Remaining apijson.Duration `json:"remaining"`
-}
-
-// info is like holder, but returns nil for a nil j.
-func (j *holderJSON) info() *LockHolder {
-	if j == nil {
-		return nil
+func lockInfoOf(name string, j apijson.Lock) LockInfo {
+	info := LockInfo{Name: name, Waiting: j.Waiting}
+	for _, w := range j.Queue.Slice() {
+		info.Queue = append(info.Queue, LockHolder{Token: w.Token, Owner: w.Owner, Remaining: time.Duration(w.Remaining)})
 	}
-	holder := j.holder()
-	return &holder
+	if j.Holder != nil {
+		info.Holder = new(holderOf(*j.Holder))
+	}
+	return info
 }
 
-func (j *holderJSON) holder() LockHolder {
+func holderOf(j apijson.Holder) LockHolder {
 	return LockHolder{
-		Token: j.Token, Lease: j.Lease, Owner: j.Owner,
-		TTL: time.Duration(j.TTL), Remaining: time.Duration(j.Remaining),
+		Token: j.Token, Lease: j.Lease, Owner: apijson.Value(j.Owner), TTL: time.Duration(j.TTL), Remaining: time.Duration(apijson.Value(j.Remaining)),
 	}
 }

@@ -411,17 +411,14 @@ func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session
 		op: openSessionOp, method: http.MethodPost, path: sessionsPath, contentType: jsonType,
 		body: fmt.Appendf(nil, "{\"ttl\":%q}\n", sessionTTL), write: true, idempotent: true, noOverloadWait: true, onFailure: failed,
 		decode: func(a *response) error {
-			var doc struct {
-				Session uint64           `json:"session"`
-				TTL     apijson.Duration `json:"ttl"`
-			}
+			var doc apijson.Session
 			if err := decodeJSON(a, &doc); err != nil {
 				return err
 			}
-			if doc.Session == 0 || doc.TTL <= 0 {
+			if doc.ID == 0 || doc.TTL <= 0 {
 				return missing("session or ttl")
 			}
-			s.id, s.ttl, s.timeline = doc.Session, time.Duration(doc.TTL), a.timeline
+			s.id, s.ttl, s.timeline = doc.ID, time.Duration(doc.TTL), a.timeline
 			return nil
 		},
 	}

@@ -4,9 +4,9 @@ import (
 	"math"
 	"net/http"
 
-	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -20,9 +20,7 @@ func (s *Server) grantLease(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"lease":`, lease.Lease)
-	b = encode.AppendDuration(b, `,"ttl":`, lease.TtlMs)
-	c.respond(http.StatusCreated, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusCreated, apijson.Lease{ID: lease.Lease, TTL: apijson.Milliseconds(lease.TtlMs)})
 	return nil
 }
 
@@ -39,10 +37,8 @@ func (s *Server) keepLease(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"lease":`, lease.Lease)
-	b = encode.AppendDuration(b, `,"ttl":`, lease.TtlMs)
-	b = encode.AppendDuration(b, `,"remaining":`, lease.TtlMs)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	ttl := apijson.Milliseconds(lease.TtlMs)
+	c.respondJSON(http.StatusOK, apijson.Lease{ID: lease.Lease, TTL: ttl, Remaining: &ttl})
 	return nil
 }
 
@@ -59,9 +55,7 @@ func (s *Server) revokeLease(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"deleted":`, lease.Deleted)
-	b = encode.AppendNumber(b, `,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Counted{Deleted: &lease.Deleted, Revision: c.revision})
 	return nil
 }
 

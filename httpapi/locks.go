@@ -7,6 +7,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -37,7 +38,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if h == nil {
 		return s.problemOf(errWrongResult, true)
 	}
-	c.respond(http.StatusOK, media.JSON, encode.LockRenewed(name, h))
+	c.respondJSON(http.StatusOK, encode.LockRenewed(name, h))
 	return nil
 }
 
@@ -60,8 +61,7 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 	if _, p := proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockRelease{LockRelease: &trivetpb.LockRelease{Name: name, Token: token}}}); p != nil {
 		return p
 	}
-	b := encode.AppendNumber(nil, `{"released":true,"revision":`, c.revision)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Done{Released: true, Revision: c.revision})
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	if p := c.mayRead(access.Locks, name); p != nil {
 		return p
 	}
-	c.respond(http.StatusOK, media.JSON, encode.Lock(name, info))
+	c.respondJSON(http.StatusOK, encode.Lock(name, info))
 	return nil
 }
 

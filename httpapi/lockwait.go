@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/encode"
-	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -76,7 +75,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.respond(http.StatusOK, media.JSON, encode.LockAcquired(name, holder))
+	c.respondJSON(http.StatusOK, encode.LockAcquired(name, holder))
 	return nil
 }
 

@@ -22,7 +22,7 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.respond(http.StatusCreated, media.JSON, encode.Session(session))
+	c.respondJSON(http.StatusCreated, encode.Session(session))
 	return nil
 }
 
@@ -58,7 +58,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.respond(http.StatusOK, media.JSON, encode.Session(session))
+	c.respondJSON(http.StatusOK, encode.Session(session))
 	return nil
 }
 

@@ -1,55 +1,48 @@
 package encode
 
 import (
+	"slices"
 	"strconv"
+	"time"
+	"unicode/utf8"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/gate"
 	"trivet/internal/trivetpb"
-	"trivet/internal/units"
 	"trivet/store"
 )
 
-// appendLeaseFields appends the fields of a lease. The number of its keys is named key_count, because the field
-// keys lists their names.
-func appendLeaseFields(b []byte, l *store.LeaseInfo) []byte {
-	b = AppendNumber(b, `"lease":`, l.ID)
-	ttl, remaining := gate.LeaseTimes(l)
-	b = AppendDuration(b, `,"ttl":`, ttl)
-	b = AppendDuration(b, `,"remaining":`, remaining)
+func leaseInfo(l store.LeaseInfo) apijson.LeaseInfo {
+	ttl, remaining := gate.LeaseTimes(&l)
+	info := apijson.LeaseInfo{
+		Lease: apijson.Lease{ID: l.ID, TTL: apijson.Milliseconds(ttl), Remaining: new(apijson.Milliseconds(remaining))}, KeyCount: l.Keys, Pool: l.Pool,
+	}
 	if l.ExpiresAtMS != 0 {
-		b = AppendText(append(b, ','), "expires_at", units.FormatDeadline(l.ExpiresAtMS))
+		info.ExpiresAt = time.UnixMilli(int64(l.ExpiresAtMS)).UTC()
 	}
-	b = AppendNumber(b, `,"key_count":`, l.Keys)
 	if l.Lock != "" {
-		b = strictjson.AppendBytes(append(b, ','), "lock", l.Lock)
+		info.Lock, info.Lock64 = apijson.Split(l.Lock)
 	}
-	if l.Pool != "" {
-		b = AppendText(append(b, ','), "pool", l.Pool)
-	}
-	return b
+	return info
 }
 
 // Lease writes a lease and its first keys.
 func (w *Writer) Lease(info *store.LeaseInfo, keys []string, more bool) {
-	w.Buf.B = appendLeaseFields(append(w.Buf.B, '{'), info)
-	w.Buf.B = append(w.Buf.B, `,"more":`...)
-	w.Buf.B = strconv.AppendBool(w.Buf.B, more)
-	w.Buf.B = append(w.Buf.B, ',')
-	appendList(w, "keys", keys)
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	text := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !utf8.ValidString(key) })
+	doc := apijson.LeaseStatus{LeaseInfo: leaseInfo(*info), More: more, Keys: apijson.List[string](slices.Values(text))}
+	if len(text) < len(keys) {
+		doc.Keys64 = apijson.ListOf(slices.DeleteFunc(slices.Clone(keys), utf8.ValidString), func(key string) []byte { return []byte(key) })
+	}
+	w.document(doc)
 }
 
 // Leases writes a page of leases.
 func (w *Writer) Leases(revision uint64, leases []store.LeaseInfo, more bool) {
-	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
-	w.Buf.B = append(w.Buf.B, `,"leases":`...)
-	w.appendArray(len(leases), func(b []byte, i int) []byte { return append(appendLeaseFields(append(b, '{'), &leases[i]), '}') })
+	doc := apijson.Leases{Revision: revision, Leases: apijson.ListOf(leases, leaseInfo)}
 	if more && len(leases) > 0 {
-		w.Buf.B = AppendNumber(w.Buf.B, `,"next":"`, leases[len(leases)-1].ID)
-		w.Buf.B = append(w.Buf.B, '"')
+		doc.Next = strconv.FormatUint(leases[len(leases)-1].ID, 10)
 	}
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	w.document(doc)
 }
 
 // Sessions writes a page of sessions.
@@ -74,9 +67,7 @@ func (w *Writer) Sessions(revision uint64, sessions []store.SessionInfo, more bo
 	w.Buf.B = append(w.Buf.B, '}', '\n')
 }
 
-// Session encodes a session that was opened or renewed.
-func Session(session *trivetpb.SessionResult) []byte {
-	b := AppendNumber(nil, `{"session":`, session.Session)
-	b = AppendDuration(b, `,"ttl":`, session.TtlMs)
-	return append(b, '}', '\n')
+// Session returns a session that was opened or renewed.
+func Session(session *trivetpb.SessionResult) apijson.Session {
+	return apijson.Session{ID: session.Session, TTL: apijson.Milliseconds(session.TtlMs)}
 }

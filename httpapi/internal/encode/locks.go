@@ -1,34 +1,15 @@
 package encode
 
 import (
-	"trivet/httpapi/internal/strictjson"
+	"encoding/base64"
+
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
 
-// appendHolder appends the holder of a lock.
-func appendHolder(b []byte, h *trivetpb.LockHolder) []byte {
-	b = append(b, '{')
-	b = appendHolderFields(b, h)
-	return append(b, '}')
-}
-
-func appendHolderFields(b []byte, h *trivetpb.LockHolder) []byte {
-	b = AppendNumber(b, `"token":`, h.Token)
-	b = AppendNumber(b, `,"lease":`, h.Lease)
-	b = AppendText(append(b, ','), "owner", h.Owner)
-	return AppendDuration(b, `,"ttl":`, h.TtlMs)
-}
-
-// appendHeldBy appends the field holder, which is null if nobody holds the lock.
-func appendHeldBy(b []byte, h *store.LockHolder) []byte {
-	b = append(b, `,"holder":`...)
-	if h == nil {
-		return append(b, "null"...)
-	}
-	b = appendHolderFields(append(b, '{'), HolderMessage(*h))
-	b = AppendDuration(b, `,"remaining":`, h.RemainingMS)
-	return append(b, '}')
+func holder(h *trivetpb.LockHolder) apijson.Holder {
+	return apijson.Holder{Token: h.Token, Lease: h.Lease, Owner: &h.Owner, TTL: apijson.Milliseconds(h.TtlMs)}
 }
 
 // HolderMessage converts a store.LockHolder to its protobuf message.
@@ -36,52 +17,42 @@ func HolderMessage(h store.LockHolder) *trivetpb.LockHolder {
 	return &trivetpb.LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TtlMs: h.TTLMS}
 }
 
-// LockRenewed encodes the renewal of a lock.
-func LockRenewed(name []byte, h *trivetpb.LockHolder) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = AppendNumber(b, `,"token":`, h.Token)
-	b = AppendNumber(b, `,"lease":`, h.Lease)
-	b = AppendDuration(b, `,"ttl":`, h.TtlMs)
-	b = AppendDuration(b, `,"remaining":`, h.TtlMs)
-	return append(b, '}', '\n')
+// LockAcquired returns the new holder of a lock.
+func LockAcquired(name []byte, h *trivetpb.LockHolder) apijson.HeldLock {
+	return apijson.HeldLock{Named: apijson.NewNamed(name), Holder: holder(h)}
 }
 
-// Lock encodes the holder and the queue of a lock.
-func Lock(name []byte, info store.LockInfo) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHeldBy(b, info.Holder)
-	b = append(b, `,"queue":[`...)
-	for i, waiter := range info.Queue {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = AppendNumber(b, `{"token":`, waiter.Token)
-		b = AppendText(append(b, ','), "owner", waiter.Owner)
-		b = AppendDuration(b, `,"remaining":`, waiter.RemainingMS)
-		b = append(b, '}')
+// LockRenewed returns the renewal of a lock.
+func LockRenewed(name []byte, h *trivetpb.LockHolder) apijson.HeldLock {
+	doc := LockAcquired(name, h)
+	doc.Owner, doc.Remaining = nil, new(doc.TTL)
+	return doc
+}
+
+func listedLock(info store.LockInfo) apijson.Lock {
+	doc := apijson.Lock{Named: apijson.NewNamed(info.Name), Waiting: uint64(info.Waiting)}
+	if h := info.Holder; h != nil {
+		doc.Holder = new(holder(HolderMessage(*h)))
+		doc.Holder.Remaining = new(apijson.Milliseconds(h.RemainingMS))
 	}
-	b = AppendNumber(b, `],"waiting":`, uint64(info.Waiting))
-	return append(b, '}', '\n')
+	return doc
+}
+
+// Lock returns the holder and the queue of a lock.
+func Lock(name []byte, info store.LockInfo) apijson.Lock {
+	info.Name = string(name)
+	doc := listedLock(info)
+	doc.Queue = apijson.ListOf(info.Queue, func(waiter store.LockHolder) apijson.Waiter {
+		return apijson.Waiter{Token: waiter.Token, Owner: waiter.Owner, Remaining: apijson.Milliseconds(waiter.RemainingMS)}
+	})
+	return doc
 }
 
 // Locks writes a page of locks.
 func (w *Writer) Locks(revision uint64, locks []store.LockInfo, more bool) {
-	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
-	w.Buf.B = append(w.Buf.B, `,"locks":`...)
-	w.appendArray(len(locks), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", locks[i].Name)
-		b = appendHeldBy(b, locks[i].Holder)
-		return append(AppendNumber(b, `,"waiting":`, uint64(locks[i].Waiting)), '}')
-	})
+	doc := apijson.Locks{Revision: revision, Locks: apijson.ListOf(locks, listedLock)}
 	if more {
-		w.Buf.B = appendNext(w.Buf.B, []byte(locks[len(locks)-1].Name))
+		doc.Next = base64.RawURLEncoding.EncodeToString([]byte(locks[len(locks)-1].Name))
 	}
-	w.Buf.B = append(w.Buf.B, '}', '\n')
-}
-
-// LockAcquired encodes the new holder of a lock.
-func LockAcquired(name []byte, holder *trivetpb.LockHolder) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHolderFields(append(b, ','), holder)
-	return append(b, '}', '\n')
+	w.document(doc)
 }

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -60,7 +61,7 @@ func AppendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	case trivetpb.Code_LOCKED:
 		if p.Holder != nil {
 			b = append(b, `,"holder":`...)
-			b = appendHolder(b, p.Holder)
+			b = append(b, apijson.Marshal(holder(p.Holder))...)
 		}
 	}
 	return append(b, '}')

@@ -331,23 +331,40 @@ func FuzzSmallDocuments(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, known := range []strictjson.FieldSet{strictjson.Fields(smallTTL), strictjson.Fields(smallToken), strictjson.Fields(smallTTL, smallWait, smallOwner)} {
-			var v smallDocument
-			_, p := v.form().only(known, 0).decode(data)
-			if p != nil {
-				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
-				require.True(t, utf8.ValidString(p.Detail))
-				continue
-			}
-			require.True(t, json.Valid(data))
-			require.True(t, known.Has(smallToken) || v.token == 0)
-			require.True(t, known.Has(smallWait) || v.waitMS == 0)
-			require.True(t, utf8.ValidString(v.owner))
-			require.Nil(t, store.CheckCommand(&trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: &trivetpb.LockAcquire{
-				Name: []byte("l"), TtlMs: max(v.ttlMS, store.MinTTLMS), WaitMs: v.waitMS, Owner: v.owner,
-			}}}, store.Limits{}), "what is taken here is taken there")
+		body := func(int) ([]byte, *trivetpb.Problem) { return data, nil }
+		acquire, p := LockAcquire([]byte("l"), body)
+		if accepted(t, p) {
+			requireOnlyFields(t, data, "ttl", "wait", "owner", "continues")
+			require.True(t, utf8.ValidString(acquire.Owner))
+			require.Nil(t, store.CheckCommand(&trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: acquire}}, store.Limits{}), "what is taken here is taken there")
+		}
+		if accepted(t, problemOf(LeaseGrant(body))) {
+			requireOnlyFields(t, data, "ttl")
+		}
+		if accepted(t, problemOf(LockKeepAlive(nil, body))) {
+			requireOnlyFields(t, data, "token")
 		}
 	})
+}
+
+// accepted reports whether p is nil, and otherwise requires a well-formed refusal.
+func accepted(t *testing.T, p *trivetpb.Problem) bool {
+	if p != nil {
+		require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
+		require.True(t, utf8.ValidString(p.Detail))
+	}
+	return p == nil
+}
+
+// requireOnlyFields requires an empty body, or a valid JSON object in which any other field is null.
+func requireOnlyFields(t *testing.T, data []byte, known ...string) {
+	var fields map[string]json.RawMessage
+	if len(data) > 0 {
+		require.NoError(t, json.Unmarshal(data, &fields))
+	}
+	for name, value := range fields {
+		require.True(t, slices.Contains(known, name) || isNull(value), name)
+	}
 }
 
 func FuzzMemberDocuments(f *testing.F) {

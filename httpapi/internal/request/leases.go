@@ -8,12 +8,10 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
-
-// Request bodies for leases, locks and sessions have few fields, so they share one decoder. Each endpoint
-// passes the set of fields that it accepts.
 
 // SmallDocumentBytes limits request bodies with only a few short fields, such as those for leases, locks and
 // sessions. A lock owner of maximum length fits, however its characters are escaped.
@@ -22,92 +20,66 @@ const SmallDocumentBytes = 16 << 10
 // maxOwnerBytes is the maximum length of a lock's owner string.
 const maxOwnerBytes = store.MaxOwnerBytes
 
-// The indexes in smallFields.
-const (
-	smallTTL = iota
-	smallWait
-	smallOwner
-	smallToken
-	smallContinues
-)
-
-var smallFields = []string{smallTTL: "ttl", smallWait: "wait", smallOwner: "owner", smallToken: "token", smallContinues: "continues"}
-
-// smallDocument holds the decoded fields.
-type smallDocument struct {
-	// ttlMS is 0 if no ttl was given.
-	ttlMS, waitMS uint64
-	owner         string
-	token         uint64
-	continues     string
+// lockFields are the fields that only an acquisition takes.
+type lockFields struct {
+	Wait      *onlyNull `json:"wait"`
+	Owner     *onlyNull `json:"owner"`
+	Continues *onlyNull `json:"continues"`
 }
 
-// decodeSmall decodes a body that may have the fields in known and must have those in needed.
-func decodeSmall(body Body, known, needed strictjson.FieldSet) (v smallDocument, p *trivetpb.Problem) {
-	_, p = body.decode(SmallDocumentBytes, v.form().only(known, needed))
-	return v, p
-}
-
-// form returns the form that decodes into v.
-func (v *smallDocument) form() form {
-	return form{fields: smallFields, read: func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case smallTTL:
-			v.ttlMS, err = d.duration(minTTL, maxTTL)
-		case smallWait:
-			v.waitMS, err = d.duration(0, maxLockWait)
-		case smallOwner:
-			if v.owner, err = d.Text(); err == nil && len(v.owner) > maxOwnerBytes {
-				err = d.Fail("has %d bytes; the maximum is %d", len(v.owner), maxOwnerBytes)
-			}
-		case smallToken:
-			if v.token, err = d.Uint(MaxNumber); err == nil && v.token == 0 {
-				err = d.Fail("must be a positive token")
-			}
-		case smallContinues:
-			if v.continues, err = d.Text(); err == nil && checkIdempotencyKey(v.continues) != nil {
-				err = d.Fail("must be the Idempotency-Key of an earlier request")
-			}
-		}
-		return err
-	}}
+type grantDocument struct {
+	apijson.Grant
+	lockFields
 }
 
 // LeaseGrant decodes a new lease.
 func LeaseGrant(body Body) (*trivetpb.LeaseGrant, *trivetpb.Problem) {
-	v, p := decodeSmall(body, strictjson.Fields(smallTTL), strictjson.Fields(smallTTL))
-	return &trivetpb.LeaseGrant{TtlMs: v.ttlMS}, p
+	var doc grantDocument
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	v.require("ttl", doc.TTL != nil)
+	grant := &trivetpb.LeaseGrant{TtlMs: v.duration("ttl", doc.TTL, minTTL, maxTTL)}
+	return grant, v.problem
 }
 
 // SessionOpen decodes a new session.
 func SessionOpen(body Body) (*trivetpb.SessionOpen, *trivetpb.Problem) {
-	v, p := decodeSmall(body, strictjson.Fields(smallTTL), 0)
-	if p == nil && v.ttlMS > store.MaxSessionTTLMS {
-		p = Invalid("ttl: must be from %s to %s", formatBound(minTTL), formatBound(store.MaxSessionTTLMS*time.Millisecond))
-	}
-	return &trivetpb.SessionOpen{TtlMs: cmp.Or(v.ttlMS, uint64(defaultSessionTTL/time.Millisecond))}, p
+	var doc grantDocument
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	ttlMS := v.duration("ttl", doc.TTL, minTTL, store.MaxSessionTTLMS*time.Millisecond)
+	return &trivetpb.SessionOpen{TtlMs: cmp.Or(ttlMS, uint64(defaultSessionTTL/time.Millisecond))}, v.problem
 }
 
 // LockAcquire decodes a request for a lock.
 func LockAcquire(name []byte, body Body) (*trivetpb.LockAcquire, *trivetpb.Problem) {
-	v, p := decodeSmall(body, strictjson.Fields(smallTTL, smallWait, smallOwner, smallContinues), 0)
-	if p != nil {
-		return nil, p
+	var doc struct {
+		apijson.Acquire
+		Token *onlyNull `json:"token"`
 	}
-	acquire := &trivetpb.LockAcquire{Name: name, TtlMs: cmp.Or(v.ttlMS, uint64(defaultLockTTL/time.Millisecond)), WaitMs: v.waitMS, Owner: v.owner}
-	if v.continues != "" {
-		if v.waitMS == 0 {
-			return nil, Invalid("field continues requires wait")
-		}
-		acquire.Continues = []byte(v.continues)
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	acquire := &trivetpb.LockAcquire{
+		Name: name, TtlMs: cmp.Or(v.duration("ttl", doc.TTL, minTTL, maxTTL), uint64(defaultLockTTL/time.Millisecond)),
+		WaitMs: v.duration("wait", doc.Wait, 0, maxLockWait), Owner: doc.Owner,
 	}
-	return acquire, nil
+	v.check(len(doc.Owner) <= maxOwnerBytes, "owner: has %d bytes; the maximum is %d", len(doc.Owner), maxOwnerBytes)
+	if doc.Continues != nil {
+		v.check(checkIdempotencyKey(*doc.Continues) == nil, "continues: must be the Idempotency-Key of an earlier request")
+		v.check(acquire.WaitMs > 0, "field continues requires wait")
+		acquire.Continues = []byte(*doc.Continues)
+	}
+	return acquire, v.problem
 }
 
 // LockKeepAlive decodes the renewal of a lock.
 func LockKeepAlive(name []byte, body Body) (*trivetpb.LockKeepAlive, *trivetpb.Problem) {
-	v, p := decodeSmall(body, strictjson.Fields(smallToken), strictjson.Fields(smallToken))
-	return &trivetpb.LockKeepAlive{Name: name, Token: v.token}, p
+	var doc struct {
+		apijson.LockRenewal
+		lockFields
+		TTL *onlyNull `json:"ttl"`
+	}
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	v.require("token", doc.Token != nil)
+	keep := &trivetpb.LockKeepAlive{Name: name, Token: v.token("token", doc.Token)}
+	return keep, v.problem
 }
 
 // Lease IDs from etcd's API or from an etcd import can use all 64 bits. JavaScript and jq round such numbers,

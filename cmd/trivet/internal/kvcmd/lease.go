@@ -15,6 +15,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 	"trivet/internal/units"
 )
 
@@ -63,19 +64,13 @@ its last renewal.`,
 			return err
 		}
 		if f.JSON {
-			err = connect.NewJSON(cmd.OutOrStdout()).Encode(leaseJSON{Lease: lease.ID, TTL: lease.TTL.String()})
+			err = apijson.Write(cmd.OutOrStdout(), apijson.Lease{ID: lease.ID, TTL: apijson.Duration(lease.TTL)})
 		} else {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), lease.ID)
 		}
 		return cli.AfterWrite(err)
 	})
 	return cmd
-}
-
-// leaseJSON is a lease in the format of the HTTP API.
-type leaseJSON struct {
-	Lease uint64 `json:"lease"`
-	TTL   string `json:"ttl"`
 }
 
 func newLeaseKeepAlive() *cobra.Command {
@@ -140,7 +135,7 @@ func keepLease(ctx context.Context, c *client.Client, cmd *cobra.Command, f *con
 
 func printKept(cmd *cobra.Command, f *connect.Flags, lease client.Lease) (err error) {
 	if f.JSON {
-		return connect.NewJSON(cmd.OutOrStdout()).Encode(leaseJSON{Lease: lease.ID, TTL: lease.TTL.String()})
+		return apijson.Write(cmd.OutOrStdout(), apijson.Lease{ID: lease.ID, TTL: apijson.Duration(lease.TTL)})
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "lease %d has %v again\n", lease.ID, lease.TTL)
 	return err
@@ -223,18 +218,13 @@ func printLease(f *connect.Flags, out, table io.Writer, l client.LeaseInfo) erro
 		_, err := fmt.Fprintf(table, "%d\t%v\t%v\t%d\t%s\n", l.ID, l.TTL, l.Remaining.Truncate(time.Millisecond), l.KeyCount, connect.Printable(l.Lock))
 		return err
 	}
-	doc := struct {
-		leaseJSON
-		Remaining string    `json:"remaining"`
-		ExpiresAt time.Time `json:"expires_at,omitzero"`
-		KeyCount  uint64    `json:"key_count"`
-		Lock      *string   `json:"lock,omitempty"`
-		Lock64    []byte    `json:"lock64,omitempty"`
-	}{leaseJSON: leaseJSON{l.ID, l.TTL.String()}, Remaining: l.Remaining.String(), ExpiresAt: l.ExpiresAt, KeyCount: l.KeyCount}
-	if l.Lock != "" {
-		doc.Lock, doc.Lock64 = connect.TextOrBytes([]byte(l.Lock))
+	doc := apijson.LeaseInfo{
+		Lease: apijson.Lease{ID: l.ID, TTL: apijson.Duration(l.TTL), Remaining: new(apijson.Duration(l.Remaining))}, ExpiresAt: l.ExpiresAt, KeyCount: l.KeyCount,
 	}
-	return connect.NewJSON(out).Encode(doc)
+	if l.Lock != "" {
+		doc.Lock, doc.Lock64 = apijson.Split(l.Lock)
+	}
+	return apijson.Write(out, doc)
 }
 
 func leaseID(text string) (uint64, error) {

@@ -11,6 +11,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 // NewLocks returns the locks command.
@@ -71,19 +72,7 @@ func printLock(f *connect.Flags, out, table io.Writer, l client.LockInfo) error 
 			l.Holder.Remaining.Truncate(time.Millisecond), l.Waiting, connect.Printable(l.Holder.Owner))
 		return err
 	}
-	type holder struct {
-		Token     uint64 `json:"token"`
-		Lease     uint64 `json:"lease"`
-		Owner     string `json:"owner"`
-		TTL       string `json:"ttl"`
-		Remaining string `json:"remaining"`
-	}
-	doc := struct {
-		Name    *string `json:"name,omitempty"`
-		Name64  []byte  `json:"name64,omitempty"`
-		Holder  holder  `json:"holder"`
-		Waiting uint64  `json:"waiting"`
-	}{Holder: holder{l.Holder.Token, l.Holder.Lease, l.Holder.Owner, l.Holder.TTL.String(), l.Holder.Remaining.String()}, Waiting: l.Waiting}
-	doc.Name, doc.Name64 = connect.TextOrBytes([]byte(l.Name))
-	return connect.NewJSON(out).Encode(doc)
+	h := l.Holder
+	holder := apijson.Holder{Token: h.Token, Lease: h.Lease, Owner: &h.Owner, TTL: apijson.Duration(h.TTL), Remaining: new(apijson.Duration(h.Remaining))}
+	return apijson.Write(out, apijson.Lock{Named: apijson.NewNamed(l.Name), Holder: &holder, Waiting: l.Waiting})
 }
