@@ -2,11 +2,13 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -112,33 +114,27 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 	if spec.Lenient && (spec.Strict || spec.Unique) {
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "Lenient cannot be combined with Strict or Unique")
 	}
-	doc := indexSpecJSON{Unique: spec.Unique, Fields: []indexFieldJSON{}}
+	doc := apijson.IndexSpec{Unique: spec.Unique}
 	if spec.Strict || spec.Lenient {
 		doc.Strict = &spec.Strict
 	}
-	doc.Prefix, doc.Prefix64 = bytesJSON(spec.Prefix)
+	doc.Prefix, doc.Prefix64 = apijson.Split(spec.Prefix)
 	for _, f := range spec.Fields {
 		if e := checkField(r.op, f.Field); e != nil {
 			return e
 		}
-		field := indexFieldJSON{Field: f.Field, Type: f.Type, Each: f.Each}
+		field := apijson.NewIndexField(f.Field, string(cmp.Or(f.Type, IndexText)), f.FoldASCII, nil, f.Each)
 		if f.Default != nil {
 			var err error
 			if field.Default, err = json.Marshal(f.Default); err != nil {
 				return refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the default of field %s: %v", quoteShort(f.Field), err)
 			}
 		}
-		if f.Type == "" {
-			field.Type = IndexText
-		}
-		if f.FoldASCII {
-			field.Fold = "ascii"
-		}
 		doc.Fields = append(doc.Fields, field)
 	}
-	r.write, r.idempotent, r.contentType = true, true, jsonType
-	r.body, _ = json.Marshal(doc) // cannot fail
-	r.decode = func(a *response) error { return decodeIndex(a, new(IndexInfo)) }
+	r.write, r.idempotent = true, true
+	r.setJSON(doc)
+	expectJSON(r, "state", isIndex)
 	return c.do(ctx, r)
 }
 
@@ -180,13 +176,12 @@ func (c *Client) Index(ctx context.Context, name string, opts ...Freshness) (Ind
 	if e = firstOf(e, p.addFreshness(r.op, c.Revision(), &r.query)); e != nil {
 		return IndexInfo{}, e
 	}
-	var info IndexInfo
-	r.decode = func(a *response) error { return decodeIndex(a, &info) }
+	doc := expectJSON(r, "state", isIndex)
 	if err := c.do(ctx, r); err != nil {
 		return IndexInfo{}, notFoundAs(codeIndexNotFound, err)
 	}
-	info.Name = name
-	return info, nil
+	doc.Name = name
+	return indexInfoOf(*doc), nil
 }
 
 // Indexes describes the indexes that the token may read, sorted by name.
@@ -196,22 +191,11 @@ func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, e
 	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
 		return nil, e
 	}
-	var list []IndexInfo
-	r.decode = func(a *response) error {
-		var doc struct{ Indexes *[]indexJSON }
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Indexes == nil {
-			return missing("indexes")
-		}
-		for _, j := range *doc.Indexes {
-			list = append(list, j.info())
-		}
-		return nil
+	doc := expectJSON(r, "indexes", func(j *apijson.Indexes) bool { return j.Indexes != nil })
+	if err := c.do(ctx, r); err != nil {
+		return nil, err
 	}
-	err := c.do(ctx, r)
-	return list, err
+	return apijson.Map(doc.Indexes.Slice(), indexInfoOf), nil
 }
 
 // DropIndex deletes an index, but no documents, and reports whether it existed. On a secured cluster
@@ -223,19 +207,9 @@ func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err 
 		return false, e
 	}
 	r.write = true
-	r.decode = func(a *response) error {
-		var doc struct{ Deleted *bool }
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Deleted == nil {
-			return missing("deleted")
-		}
-		dropped = *doc.Deleted
-		return nil
-	}
+	doc := expectJSON(r, "deleted", func(j *struct{ Deleted *bool }) bool { return j.Deleted != nil })
 	err = c.do(ctx, r)
-	return dropped, err
+	return apijson.Value(doc.Deleted), err
 }
 
 // indexRequest returns a request for the named index. If the name is empty, it also returns an error; the
@@ -248,52 +222,17 @@ func indexRequest(verb, method, name string) (*request, *Error) {
 	return r, nil
 }
 
-type indexSpecJSON struct {
-	Prefix   *string          `json:"prefix,omitempty"`
-	Prefix64 []byte           `json:"prefix64,omitempty"`
-	Unique   bool             `json:"unique"`
-	Strict   *bool            `json:"strict,omitempty"`
-	Fields   []indexFieldJSON `json:"fields"`
-}
+func isIndex(j *apijson.Index) bool { return j.State != "" }
 
-type indexFieldJSON struct {
-	Field   string          `json:"field"`
-	Type    IndexType       `json:"type"`
-	Fold    string          `json:"fold,omitempty"`
-	Default json.RawMessage `json:"default,omitempty"`
-	Each    bool            `json:"each,omitempty"`
-}
-
-type indexJSON struct {
-	indexSpecJSON
-	Name, Error               string
-	State                     IndexState
-	Entries, Skipped, Bytes   uint64
-	Scanned, Total, Documents uint64
-}
-
-func decodeIndex(a *response, info *IndexInfo) error {
-	var doc indexJSON
-	if err := decodeJSON(a, &doc); err != nil {
-		return err
-	}
-	if doc.State == "" {
-		return missing("state")
-	}
-	*info = doc.info()
-	return nil
-}
-
-func (j *indexJSON) info() IndexInfo {
-	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
-	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
-	info.Strict, info.Documents = j.Strict != nil && *j.Strict, j.Documents
-	info.Lenient = !info.Strict && !info.Unique
-	if j.Prefix != nil {
-		info.Prefix = *j.Prefix
+func indexInfoOf(j apijson.Index) IndexInfo {
+	strict := apijson.Value(j.Strict)
+	info := IndexInfo{
+		Name: j.Name, IndexSpec: IndexSpec{Prefix: apijson.Join(j.Prefix, j.Prefix64), Unique: j.Unique, Strict: strict, Lenient: !strict && !j.Unique},
+		State: IndexState(j.State), Failure: apijson.Value(j.Error), Scanned: apijson.Value(j.Scanned),
+		Entries: j.Entries, Documents: j.Documents, Skipped: j.Skipped, Bytes: j.Bytes, Total: j.Total,
 	}
 	for _, f := range j.Fields {
-		field := IndexField{Field: f.Field, Type: f.Type, FoldASCII: f.Fold == "ascii", Each: f.Each}
+		field := IndexField{Field: apijson.Value(f.Field), Type: IndexType(f.Type), FoldASCII: apijson.Value(f.Fold) == "ascii", Each: f.Each}
 		d := json.NewDecoder(bytes.NewReader(f.Default))
 		d.UseNumber()
 		_ = d.Decode(&field.Default) // fails only if there is no default

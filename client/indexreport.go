@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"strconv"
+
+	"trivet/internal/apijson"
 )
 
 // IndexReport lists the documents that an index omits or cannot accept. The counts are complete even
@@ -44,48 +46,17 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 	}
 	r.path += "/report"
 	r.noTimeout, r.nodeTimeout, r.checkInterval = true, maxServerTimeout, maxCheckPause
-	var doc struct {
-		Revision, Total     uint64
-		Skipped, Incomplete reportedKeysJSON
-		Duplicates          struct {
-			Count uint64
-			Items []reportedKeysJSON
-		}
-	}
-	r.decode = func(a *response) error {
-		if err := decodeJSON(a, &doc); err != nil || doc.Revision != 0 {
-			return err
-		}
-		return missing("revision")
-	}
+	doc := expectJSON(r, "revision", func(j *apijson.IndexReport) bool { return j.Revision != 0 })
 	if err := c.do(ctx, r); err != nil {
 		return IndexReport{}, notFoundAs(codeIndexNotFound, err)
 	}
-	report := IndexReport{
-		Revision: doc.Revision, Total: doc.Total, Skipped: doc.Skipped.keys(), Incomplete: doc.Incomplete.keys(),
-		SkippedCount: doc.Skipped.Count, IncompleteCount: doc.Incomplete.Count, DuplicateCount: doc.Duplicates.Count,
-	}
-	for _, found := range doc.Duplicates.Items {
-		group := DuplicateGroup{Count: found.Count}
-		for _, k := range found.keys() {
-			group.Keys = append(group.Keys, k.Key)
-		}
-		report.Duplicates = append(report.Duplicates, group)
-	}
-	return report, nil
-}
-
-type reportedKeysJSON struct {
-	Count uint64
-	Items []struct {
-		Key, Reason string
-		Key64       []byte
-	}
-}
-
-func (j *reportedKeysJSON) keys() (keys []OmittedKey) {
-	for _, it := range j.Items {
-		keys = append(keys, OmittedKey{it.Key + string(it.Key64), it.Reason})
-	}
-	return keys
+	key := func(j apijson.ReportedKey) string { return apijson.Join(j.Key, j.Key64) }
+	omitted := func(j apijson.ReportedKey) OmittedKey { return OmittedKey{key(j), j.Reason} }
+	return IndexReport{
+		Revision: doc.Revision, Total: doc.Total, SkippedCount: doc.Skipped.Count, IncompleteCount: doc.Incomplete.Count, DuplicateCount: doc.Duplicates.Count,
+		Skipped: apijson.Map(doc.Skipped.Items.Slice(), omitted), Incomplete: apijson.Map(doc.Incomplete.Items.Slice(), omitted),
+		Duplicates: apijson.Map(doc.Duplicates.Items.Slice(), func(j apijson.Findings[apijson.ReportedKey]) DuplicateGroup {
+			return DuplicateGroup{Keys: apijson.Map(j.Items.Slice(), key), Count: j.Count}
+		}),
+	}, nil
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
 
@@ -152,13 +151,4 @@ func durationText(ms uint64) string {
 		return ""
 	}
 	return (time.Duration(ms) * time.Millisecond).String()
-}
-
-// bytesJSON returns b as text if it is valid UTF-8, and otherwise as bytes for the corresponding base64 field.
-func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
-	s := string(b)
-	if utf8.ValidString(s) {
-		return &s, nil
-	}
-	return nil, []byte(s)
 }

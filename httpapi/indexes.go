@@ -46,7 +46,7 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 	if created {
 		status = http.StatusAccepted
 	}
-	c.respond(status, media.JSON, encode.Index(info))
+	c.respondJSON(status, encode.Index(info))
 	return nil
 }
 
@@ -80,7 +80,7 @@ func confirmIndex(c *call, spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *
 	}
 	c.audit().describeChanged(false)
 	info, _ := v.Index(spec.Name)
-	c.respond(http.StatusOK, media.JSON, encode.Index(info))
+	c.respondJSON(http.StatusOK, encode.Index(info))
 	return nil
 }
 
@@ -124,7 +124,7 @@ func (s *Server) getIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	info, _ := v.Index(name)
-	c.respond(http.StatusOK, media.JSON, encode.Index(info))
+	c.respondJSON(http.StatusOK, encode.Index(info))
 	return nil
 }
 

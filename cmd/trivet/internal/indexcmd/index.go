@@ -1,6 +1,7 @@
 package indexcmd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 	"trivet/internal/units"
 )
 
@@ -181,36 +183,18 @@ func fieldsText(fields []client.IndexField) string {
 
 // printJSON prints an index in the format of the HTTP API.
 func printJSON(out io.Writer, i client.IndexInfo) error {
-	type fieldJSON struct {
-		Field   string           `json:"field"`
-		Type    client.IndexType `json:"type"`
-		Fold    string           `json:"fold,omitempty"`
-		Default any              `json:"default,omitempty"`
-		Each    bool             `json:"each,omitempty"`
+	doc := apijson.Index{
+		Name: i.Name, State: string(i.State), Scanned: apijson.UnlessZero(i.Scanned), Error: apijson.UnlessZero(i.Failure),
+		Entries: i.Entries, Skipped: i.Skipped, Bytes: i.Bytes, Documents: i.Documents, Total: i.Total,
 	}
-	var fields []fieldJSON
+	doc.Prefix, doc.Prefix64 = apijson.Split(i.Prefix)
+	doc.Unique, doc.Strict = i.Unique, apijson.UnlessZero(i.Strict)
 	for _, f := range i.Fields {
-		field := fieldJSON{Field: f.Field, Type: f.Type, Default: f.Default, Each: f.Each}
-		if f.FoldASCII {
-			field.Fold = "ascii"
+		var defaultJSON bytes.Buffer
+		if f.Default != nil {
+			_ = connect.NewJSON(&defaultJSON).Encode(f.Default) // a string, json.Number or bool always encodes
 		}
-		fields = append(fields, field)
+		doc.Fields = append(doc.Fields, apijson.NewIndexField(f.Field, string(f.Type), f.FoldASCII, defaultJSON.Bytes(), f.Each))
 	}
-	prefix, prefix64 := connect.TextOrBytes([]byte(i.Prefix))
-	return connect.NewJSON(out).Encode(struct {
-		Name      string            `json:"name"`
-		Prefix    *string           `json:"prefix,omitempty"`
-		Prefix64  []byte            `json:"prefix64,omitempty"`
-		Unique    bool              `json:"unique"`
-		Strict    bool              `json:"strict,omitempty"`
-		Fields    []fieldJSON       `json:"fields"`
-		State     client.IndexState `json:"state"`
-		Error     string            `json:"error,omitempty"`
-		Scanned   uint64            `json:"scanned,omitempty"`
-		Total     uint64            `json:"total"`
-		Documents uint64            `json:"documents"`
-		Entries   uint64            `json:"entries"`
-		Skipped   uint64            `json:"skipped"`
-		Bytes     uint64            `json:"bytes"`
-	}{i.Name, prefix, prefix64, i.Unique, i.Strict, fields, i.State, i.Failure, i.Scanned, i.Total, i.Documents, i.Entries, i.Skipped, i.Bytes})
+	return apijson.Write(out, doc)
 }

@@ -14,6 +14,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 func newReport() *cobra.Command {
@@ -113,42 +114,14 @@ func warnIfAllSkipped(ctx context.Context, stderr io.Writer, c *client.Client, i
 	}
 }
 
-type findingsJSON[T any] struct {
-	Count uint64 `json:"count"`
-	Items []T    `json:"items"`
-}
-
-func findingsOf[From, To any](count uint64, list []From, convert func(From) To) findingsJSON[To] {
-	findings := findingsJSON[To]{count, make([]To, len(list))}
-	for i, found := range list {
-		findings.Items[i] = convert(found)
-	}
-	return findings
-}
-
 // printReportJSON prints a report in the format of the HTTP API.
 func printReportJSON(out io.Writer, r client.IndexReport) error {
-	type keyJSON struct {
-		Key    *string `json:"key,omitempty"`
-		Key64  []byte  `json:"key64,omitempty"`
-		Reason string  `json:"reason,omitempty"`
+	omitted := func(k client.OmittedKey) apijson.ReportedKey { return apijson.NewReportedKey(k.Key, k.Reason) }
+	group := func(g client.DuplicateGroup) apijson.Findings[apijson.ReportedKey] {
+		return apijson.NewFindings(g.Count, g.Keys, func(key string) apijson.ReportedKey { return apijson.NewReportedKey(key, "") })
 	}
-	type keysJSON = findingsJSON[keyJSON]
-	omitted := func(k client.OmittedKey) keyJSON {
-		key, key64 := connect.TextOrBytes([]byte(k.Key))
-		return keyJSON{key, key64, k.Reason}
-	}
-	group := func(g client.DuplicateGroup) keysJSON {
-		return findingsOf(g.Count, g.Keys, func(key string) keyJSON { return omitted(client.OmittedKey{Key: key}) })
-	}
-	return connect.NewJSON(out).Encode(struct {
-		Revision   uint64                 `json:"revision"`
-		Total      uint64                 `json:"total"`
-		Skipped    keysJSON               `json:"skipped"`
-		Incomplete keysJSON               `json:"incomplete"`
-		Duplicates findingsJSON[keysJSON] `json:"duplicates"`
-	}{
-		r.Revision, r.Total, findingsOf(r.SkippedCount, r.Skipped, omitted),
-		findingsOf(r.IncompleteCount, r.Incomplete, omitted), findingsOf(r.DuplicateCount, r.Duplicates, group),
+	return apijson.Write(out, apijson.IndexReport{
+		Revision: r.Revision, Total: r.Total, Skipped: apijson.NewFindings(r.SkippedCount, r.Skipped, omitted),
+		Incomplete: apijson.NewFindings(r.IncompleteCount, r.Incomplete, omitted), Duplicates: apijson.NewFindings(r.DuplicateCount, r.Duplicates, group),
 	})
 }
