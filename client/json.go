@@ -144,11 +144,3 @@ func (j *itemJSON) item() (Item, error) {
 	}
 	return it, nil
 }
-
-// durationText formats milliseconds as a duration. It returns "" for 0, so that the JSON field is omitted.
-func durationText(ms uint64) string {
-	if ms == 0 {
-		return ""
-	}
-	return (time.Duration(ms) * time.Millisecond).String()
-}

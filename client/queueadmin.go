@@ -27,20 +27,11 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 // Info is like Stats, but also reports blocked jobs, the age of the backlog and the settings.
 func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) {
 	r := &request{op: "status of queue " + quoteShort(q.name), method: http.MethodGet, path: q.path()}
-	var info QueueInfo
-	r.decode = func(a *response) error {
-		var doc queueJSON
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Revision == 0 {
-			return missing("revision")
-		}
-		info = doc.info(q.name, doc.Revision)
-		return nil
+	doc := expectJSON(r, "revision", func(j *apijson.Queue) bool { return j.Revision != 0 })
+	if err := q.read(ctx, r, opts); err != nil {
+		return QueueInfo{}, err
 	}
-	err := q.read(ctx, r, opts)
-	return info, err
+	return queueInfoOf(*doc, q.name, doc.Revision), nil
 }
 
 // QueueInfo describes a queue.
@@ -69,8 +60,8 @@ func (c *Client) Queues(ctx context.Context, opts ...Freshness) iter.Seq2[QueueI
 				yield(QueueInfo{}, err)
 				return
 			}
-			for _, q := range page.Queues {
-				if !yield(q.info(q.Name+string(q.Name64), page.Revision), nil) {
+			for q := range page.Queues {
+				if !yield(queueInfoOf(q, apijson.Join(q.Name, q.Name64), page.Revision), nil) {
 					return
 				}
 			}
@@ -79,49 +70,20 @@ func (c *Client) Queues(ctx context.Context, opts ...Freshness) iter.Seq2[QueueI
 	}
 }
 
-func (c *Client) queuePage(ctx context.Context, cursor string, opts []Freshness) (page queuesJSON, _ error) {
+func (c *Client) queuePage(ctx context.Context, cursor string, opts []Freshness) (*apijson.Queues, error) {
 	p := freshnessParams(opts)
 	r := &request{op: "list queues", method: http.MethodGet, path: queuesPath}
 	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
-		return page, e
+		return nil, e
 	}
 	if cursor != "" {
 		r.query.add("cursor", cursor)
 	}
-	r.decode = func(a *response) error {
-		page = queuesJSON{}
-		if err := decodeJSON(a, &page); err != nil {
-			return err
-		}
-		if page.Queues == nil {
-			return missing("queues")
-		}
-		return nil
-	}
-	err := c.do(ctx, r)
-	return page, err
+	page := expectJSON(r, "queues", func(j *apijson.Queues) bool { return j.Queues != nil })
+	return page, c.do(ctx, r)
 }
 
-type queuesJSON struct {
-	Revision uint64
-	Queues   []queueJSON
-	Next     string
-}
-
-type queueJSON struct {
-	Name                           string
-	Name64                         []byte
-	Revision, Ready, Delayed, Dead uint64
-	InFlight                       uint64 `json:"in_flight"`
-	Blocked                        uint64
-	OldestReadySeconds             int64  `json:"oldest_ready_seconds"`
-	OldestBlockedSeconds           int64  `json:"oldest_blocked_seconds"`
-	OldestBlockedGroup             string `json:"oldest_blocked_group"`
-	Paused                         bool
-	DeadRetention                  apijson.Duration `json:"dead_retention"`
-}
-
-func (j *queueJSON) info(name string, revision uint64) QueueInfo {
+func queueInfoOf(j apijson.Queue, name string, revision uint64) QueueInfo {
 	return QueueInfo{
 		Name: name, QueueStats: QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}, Blocked: j.Blocked,
 		OldestReady: time.Duration(j.OldestReadySeconds) * time.Second, OldestBlocked: time.Duration(j.OldestBlockedSeconds) * time.Second,

@@ -62,14 +62,7 @@ func (q *Queue) Job(ctx context.Context, id string, opts ...Freshness) (JobInfo,
 	if id == "" {
 		return JobInfo{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "the job ID is empty")
 	}
-	var doc jobInfoJSON
-	r.decode = func(a *response) error {
-		doc = jobInfoJSON{}
-		if err := decodeJSON(a, &doc); err != nil || doc.State != "" {
-			return err
-		}
-		return missing("state")
-	}
+	doc := expectJSON(r, "state", func(j *jobInfoJSON) bool { return j.State != "" })
 	if err := q.read(ctx, r, opts); err != nil {
 		return JobInfo{}, notFoundAs(codeJobNotFound, err)
 	}
@@ -84,19 +77,13 @@ func (q *Queue) Jobs(ctx context.Context, state JobState, opts ...Freshness) ite
 		Next string
 	}
 	return func(yield func(JobInfo, error) bool) {
-		var page jobsJSON
+		page := new(jobsJSON)
 		for more := true; more; more = page.Next != "" {
 			r := &request{op: "list jobs of queue " + quoteShort(q.name), method: http.MethodGet, path: q.path() + "/jobs"}
 			if r.query.add("state", string(state)); page.Next != "" {
 				r.query.add("cursor", page.Next)
 			}
-			r.decode = func(a *response) error {
-				page = jobsJSON{}
-				if err := decodeJSON(a, &page); err != nil || page.Jobs != nil {
-					return err
-				}
-				return missing("jobs")
-			}
+			page = expectJSON(r, "jobs", func(j *jobsJSON) bool { return j.Jobs != nil })
 			if err := q.read(ctx, r, opts); err != nil {
 				yield(JobInfo{}, err)
 				return

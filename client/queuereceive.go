@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"math"
 	"net/http"
@@ -12,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 )
 
@@ -350,19 +350,12 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
 		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkInterval: maxCheckPause,
 	}
-	body := struct {
-		Limit        int    `json:"limit"`
-		Visibility   string `json:"visibility"`
-		Wait         string `json:"wait,omitempty"`
-		MaxAttempts  int    `json:"max_attempts,omitempty"`
-		Ordered      bool   `json:"ordered,omitempty"`
-		SkipSuspects bool   `json:"skip_suspects,omitempty"`
-	}{Limit: r.limit, Visibility: r.visibility.String(), MaxAttempts: r.maxAttempts, Ordered: r.ordered, SkipSuspects: r.skipSuspects}
+	body := apijson.Receive{Limit: r.limit, Visibility: new(apijson.Duration(r.visibility)), MaxAttempts: r.maxAttempts, Ordered: r.ordered, SkipSuspects: r.skipSuspects}
 	until := time.Now().Add(wait)
 	req.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
 		// A retry waits only for the remaining time.
-		body.Wait = durationText(uint64(max(time.Until(until).Round(time.Millisecond), 0).Milliseconds()))
-		req.body, _ = json.Marshal(body) // cannot fail
+		body.Wait = apijson.UnlessZero(apijson.Duration(max(time.Until(until).Round(time.Millisecond), 0)))
+		req.setJSON(body)
 		return r.q.c.exchange(ctx, n, req, min(timeLeft(ctx), timeout))
 	}
 	var jobs []*trivetpb.Job

@@ -45,7 +45,7 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	if p := mayReadQueue(c, name); p != nil {
 		return p
 	}
-	c.respond(http.StatusOK, media.JSON, encode.Queue(c.revision, info))
+	c.respondJSON(http.StatusOK, encode.Queue(c.revision, info))
 	return nil
 }
 

@@ -1,55 +1,42 @@
 package encode
 
 import (
+	"encoding/base64"
 	"slices"
+	"strings"
 
 	"trivet/httpapi/internal/nodemetrics"
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/internal/units"
 	"trivet/store"
 )
 
-func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
-	b = AppendNumber(b, `,"ready":`, info.Ready)
-	b = AppendNumber(b, `,"in_flight":`, info.InFlight)
-	b = AppendNumber(b, `,"delayed":`, info.Delayed)
-	b = AppendNumber(b, `,"dead":`, info.Dead)
-	if info.Blocked > 0 {
-		b = AppendNumber(b, `,"blocked":`, info.Blocked)
+// Queue returns the statistics of a queue.
+func Queue(revision uint64, info store.QueueInfo) apijson.Queue {
+	doc := apijson.Queue{
+		Revision: revision, Ready: info.Ready, InFlight: info.InFlight, Delayed: info.Delayed, Dead: info.Dead, Blocked: info.Blocked,
+		OldestReadySeconds: nodemetrics.AgeSeconds(info.ReadySinceMS), OldestBlockedSeconds: nodemetrics.AgeSeconds(info.BlockedSinceMS),
+		Paused: info.Paused, DeadRetention: apijson.Milliseconds(info.RetentionMS),
 	}
-	if age := nodemetrics.AgeSeconds(info.ReadySinceMS); age > 0 {
-		b = AppendNumber(b, `,"oldest_ready_seconds":`, age)
+	if doc.OldestBlockedSeconds > 0 {
+		doc.OldestBlockedGroup = strings.ToValidUTF8(info.BlockedGroup, "") // as in appendLabel
 	}
-	if age := nodemetrics.AgeSeconds(info.BlockedSinceMS); age > 0 {
-		b = appendLabel(AppendNumber(b, `,"oldest_blocked_seconds":`, age), "oldest_blocked_group", []byte(info.BlockedGroup))
-	}
-	if info.Paused {
-		b = append(b, `,"paused":true`...)
-	}
-	if info.RetentionMS > 0 {
-		b = AppendDuration(b, `,"dead_retention":`, info.RetentionMS)
-	}
-	return b
-}
-
-// Queue encodes the statistics of a queue.
-func Queue(revision uint64, info store.QueueInfo) []byte {
-	b := appendQueueCounts(AppendNumber(nil, `{"revision":`, revision), info)
-	return append(b, '}', '\n')
+	return doc
 }
 
 // Queues writes a page of queues.
 func (w *Writer) Queues(revision uint64, page []store.QueueInfo, more bool) {
-	w.Buf.B = append(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"queues":`...)
-	w.appendArray(len(page), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", page[i].Name)
-		return append(appendQueueCounts(b, page[i]), '}')
-	})
+	doc := apijson.Queues{Revision: revision, Queues: apijson.ListOf(page, func(info store.QueueInfo) apijson.Queue {
+		q := Queue(0, info)
+		q.Named = apijson.NewNamed(info.Name)
+		return q
+	})}
 	if more {
-		w.Buf.B = appendNext(w.Buf.B, []byte(page[len(page)-1].Name))
+		doc.Next = base64.RawURLEncoding.EncodeToString([]byte(page[len(page)-1].Name))
 	}
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	w.document(doc)
 }
 
 // appendJobInfo appends a job as an object. start is the opening brace and any fields that precede the job's.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -79,42 +80,14 @@ func QueueSetting(action trivetpb.JobOp_Action, queue string, body Body) (*trive
 
 const maxReceiveWait = store.MaxReceiveWaitMS * time.Millisecond
 
-// The indexes in receiveFields.
-const (
-	receiveLimit = iota
-	receiveVisibility
-	receiveWait
-	receiveMaxAttempts
-	receiveOrdered
-	receiveSkipSuspects
-)
-
-var receiveFields = []string{
-	receiveLimit: "limit", receiveVisibility: "visibility", receiveWait: "wait", receiveMaxAttempts: "max_attempts", receiveOrdered: "ordered",
-	receiveSkipSuspects: "skip_suspects",
-}
-
 // Receive decodes a request for jobs.
 func Receive(queue string, body Body) (op *trivetpb.ReceiveOp, wait time.Duration, p *trivetpb.Problem) {
-	op = &trivetpb.ReceiveOp{Queue: []byte(queue)}
-	var limit, maxAttempts, waitMS uint64
-	_, p = body.decode(SmallDocumentBytes, form{fields: receiveFields, read: func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case receiveLimit:
-			limit, err = d.Uint(store.MaxReceiveJobs)
-		case receiveVisibility:
-			op.VisibilityMs, err = d.duration(minTTL, maxTTL)
-		case receiveWait:
-			waitMS, err = d.duration(0, maxReceiveWait)
-		case receiveMaxAttempts:
-			maxAttempts, err = d.Uint(math.MaxUint32)
-		case receiveOrdered:
-			op.Ordered, err = d.Bool()
-		case receiveSkipSuspects:
-			op.SkipSuspects, err = d.Bool()
-		}
-		return err
-	}})
-	op.Limit, op.MaxAttempts = uint32(limit), uint32(maxAttempts)
-	return op, time.Duration(waitMS) * time.Millisecond, p
+	var doc apijson.Receive
+	v := body.unmarshal(SmallDocumentBytes, &doc)
+	op = &trivetpb.ReceiveOp{
+		Queue: []byte(queue), Limit: v.uint32("limit", doc.Limit, store.MaxReceiveJobs), VisibilityMs: v.duration("visibility", doc.Visibility, minTTL, maxTTL),
+		MaxAttempts: v.uint32("max_attempts", doc.MaxAttempts, math.MaxUint32), Ordered: doc.Ordered, SkipSuspects: doc.SkipSuspects,
+	}
+	wait = time.Duration(v.duration("wait", doc.Wait, 0, maxReceiveWait)) * time.Millisecond
+	return op, wait, v.problem
 }

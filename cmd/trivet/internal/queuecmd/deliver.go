@@ -12,6 +12,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 	"trivet/internal/units"
 )
 
@@ -109,7 +110,7 @@ The exit status is 1 if no job is ready in time.`,
 		for _, job := range jobs {
 			if asJSON {
 				j := jobJSON{ID: job.ID(), Attempt: job.Attempt(), Receipt: job.Receipt(), Group: job.Group(), Suspect: job.Suspect()}
-				j.Value, j.Value64 = connect.TextOrBytes(job.Value())
+				j.Value, j.Value64 = apijson.Split(job.Value())
 				_ = connect.NewJSON(out).Encode(j)
 			} else {
 				fmt.Fprintf(out, "%s\t%s\t%d\t%s\n", connect.Printable(job.ID()), job.Receipt(), job.Attempt(), connect.Printable(job.Value()))

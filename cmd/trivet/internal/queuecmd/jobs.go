@@ -11,6 +11,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
 // jobInfoJSON is the state of a job in the format of the HTTP API.
@@ -28,7 +29,7 @@ func infoOf(job client.JobInfo) jobInfoJSON {
 		jobJSON: jobJSON{ID: job.ID, Group: job.Group, Error: job.Error},
 		State:   job.State, Attempts: job.Attempts, Unique: job.Unique, Remaining: optional(job.Remaining),
 	}
-	j.Value, j.Value64 = connect.TextOrBytes(job.Value)
+	j.Value, j.Value64 = apijson.Split(job.Value)
 	if !job.RunAt.IsZero() {
 		j.RunAt = job.RunAt.Format(time.RFC3339Nano)
 	}

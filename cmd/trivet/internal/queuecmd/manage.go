@@ -12,26 +12,14 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/apijson"
 )
 
-type statsJSON struct {
-	Revision             uint64 `json:"revision"`
-	Ready                uint64 `json:"ready"`
-	InFlight             uint64 `json:"in_flight"`
-	Delayed              uint64 `json:"delayed"`
-	Dead                 uint64 `json:"dead"`
-	Blocked              uint64 `json:"blocked,omitempty"`
-	OldestReadySeconds   int64  `json:"oldest_ready_seconds,omitempty"`
-	OldestBlockedSeconds int64  `json:"oldest_blocked_seconds,omitempty"`
-	OldestBlockedGroup   string `json:"oldest_blocked_group,omitempty"`
-	Paused               bool   `json:"paused,omitempty"`
-	DeadRetention        string `json:"dead_retention,omitempty"`
-}
-
-func statsOf(q client.QueueInfo) statsJSON {
-	return statsJSON{
-		q.Revision, q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, int64(q.OldestReady.Seconds()),
-		int64(q.OldestBlocked.Seconds()), q.OldestBlockedGroup, q.Paused, optional(q.DeadRetention),
+func queueJSON(q client.QueueInfo) apijson.Queue {
+	return apijson.Queue{
+		Revision: q.Revision, Ready: q.Ready, InFlight: q.InFlight, Delayed: q.Delayed, Dead: q.Dead, Blocked: q.Blocked,
+		OldestReadySeconds: uint64(q.OldestReady.Seconds()), OldestBlockedSeconds: uint64(q.OldestBlocked.Seconds()),
+		OldestBlockedGroup: q.OldestBlockedGroup, Paused: q.Paused, DeadRetention: apijson.Duration(q.DeadRetention),
 	}
 }
 
@@ -60,12 +48,9 @@ func newList() *cobra.Command {
 		}
 		for q, err := range c.Queues(ctx) {
 			if err == nil && f.JSON {
-				name, name64 := connect.TextOrBytes([]byte(q.Name))
-				err = connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-					Name   *string `json:"name,omitempty"`
-					Name64 []byte  `json:"name64,omitempty"`
-					statsJSON
-				}{name, name64, statsOf(q)})
+				doc := queueJSON(q)
+				doc.Named = apijson.NewNamed(q.Name)
+				err = apijson.Write(cmd.OutOrStdout(), doc)
 			} else if err == nil {
 				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
 				if q.Blocked > 0 { // printed as a note, because scripts rely on the table's columns
@@ -100,7 +85,7 @@ and blocked jobs have waited. A pause and a retention are shown too.`,
 			return err
 		}
 		if asJSON {
-			return connect.NewJSON(cmd.OutOrStdout()).Encode(statsOf(s))
+			return apijson.Write(cmd.OutOrStdout(), queueJSON(s))
 		}
 		text := fmt.Sprintf("ready:      %d\nin flight:  %d\ndelayed:    %d\ndead:       %d\n", s.Ready, s.InFlight, s.Delayed, s.Dead)
 		if s.Blocked > 0 {
@@ -138,7 +123,7 @@ nack --dead, and stay until they are retried or deleted, or their retention ends
 		for job, err := range q.DeadLetters(ctx) {
 			if err == nil && asJSON {
 				j := jobJSON{ID: job.ID, Attempt: job.Attempts, Error: job.Error}
-				j.Value, j.Value64 = connect.TextOrBytes(job.Value)
+				j.Value, j.Value64 = apijson.Split(job.Value)
 				err = connect.NewJSON(cmd.OutOrStdout()).Encode(j)
 			} else if err == nil {
 				line := fmt.Sprintf("%s\t%d\t%s", connect.Printable(job.ID), job.Attempts, connect.Printable(job.Value))
