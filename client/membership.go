@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -31,11 +30,8 @@ type AddedMember struct {
 // started with --join makes this request itself.
 func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMember, error) {
 	var doc apijson.MemberAdded
-	body, err := json.Marshal(map[string]string{"id": id, "peer": peer, "role": role})
-	if err != nil {
-		return AddedMember{}, err // a string can always be encoded
-	}
-	err = c.changeMembers(ctx, "add member "+strconv.Quote(id), http.MethodPost, membersPath, body, &doc)
+	body := apijson.NewMember{ID: &id, Peer: &peer, Role: &role}
+	err := c.changeMembers(ctx, "add member "+strconv.Quote(id), http.MethodPost, membersPath, body, &doc)
 	return AddedMember{Role: doc.Role, CatchingUp: doc.CatchingUp, Changed: doc.Changed}, err
 }
 
@@ -60,16 +56,8 @@ func (c *Client) DemoteMember(ctx context.Context, id string) (bool, error) {
 // is empty. It returns the new leader's ID, or "" if that is not yet known. If a response is lost,
 // the call is repeated, and without an ID it may then transfer leadership twice.
 func (c *Client) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
-	document := map[string]string{}
-	if to != "" {
-		document["to"] = to
-	}
-	body, err := json.Marshal(document)
-	if err != nil {
-		return "", err // a string can always be encoded
-	}
 	var doc apijson.Transferred
-	err = c.changeMembers(ctx, "transfer leadership", http.MethodPost, transferPath, body, &doc)
+	err = c.changeMembers(ctx, "transfer leadership", http.MethodPost, transferPath, apijson.Transfer{To: to}, &doc)
 	return doc.Leader, err
 }
 
@@ -79,7 +67,7 @@ func (c *Client) changeMember(ctx context.Context, what, method, id, suffix stri
 	return doc.Changed, err
 }
 
-func (c *Client) changeMembers(ctx context.Context, op, method, path string, body []byte, into any) error {
+func (c *Client) changeMembers(ctx context.Context, op, method, path string, body, into any) error {
 	r := &request{
 		op: op, method: method, path: path, write: true, idempotent: true,
 		// A new voter must catch up first, which can be slow.
@@ -87,7 +75,7 @@ func (c *Client) changeMembers(ctx context.Context, op, method, path string, bod
 		decode: func(a *response) error { return decodeJSON(a, into) },
 	}
 	if body != nil {
-		r.contentType, r.body = "application/json", body
+		r.setJSON(body)
 	}
 	return c.do(ctx, r)
 }

@@ -1,15 +1,13 @@
 package httpapi
 
 import (
-	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"log/slog"
 	"net/http"
 
-	"trivet/httpapi/internal/encode"
-	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )
@@ -86,16 +84,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if p := useJoinToken(c, r.ID); p != nil {
 		return p
 	}
-	b := encode.AppendText([]byte{'{'}, "id", r.ID)
-	for _, f := range []struct {
-		name string
-		der  []byte
-	}{{"ca", s.cfg.Authority.Certificate()}, {"member", admission.Member}, {"api", admission.API}, {"ca_key", admission.CAKey}} {
-		if f.der != nil {
-			b = encode.AppendText(append(b, ','), f.name, base64.StdEncoding.EncodeToString(f.der))
-		}
-	}
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Admission{ID: r.ID, CA: s.cfg.Authority.Certificate(), Member: admission.Member, API: admission.API, CAKey: admission.CAKey})
 	return nil
 }
 

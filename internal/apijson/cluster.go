@@ -35,6 +35,14 @@ type Resources struct {
 	DiskStalled      bool   `json:"disk_stalled,omitzero"`
 }
 
+// NewMember is the body of POST /v1/cluster/members. The default Role is voter.
+type NewMember struct {
+	ID          *string `json:"id"`
+	Peer        *string `json:"peer"`
+	Role        *string `json:"role"`
+	Incarnation string  `json:"incarnation,omitzero"`
+}
+
 // MemberAdded is the response to POST /v1/cluster/members.
 type MemberAdded struct {
 	Cluster       string   `json:"cluster"`
@@ -65,7 +73,29 @@ type MemberChanged struct {
 	UnknownMember bool   `json:"unknown_member,omitzero"`
 }
 
+// Transfer is the body of POST /v1/cluster/transfer.
+type Transfer struct {
+	To string `json:"to,omitzero"`
+}
+
 // Transferred is the response to POST /v1/cluster/transfer.
 type Transferred struct {
 	Leader string `json:"leader"`
+}
+
+// JoinRequest is the body of POST /v1/join. Member and API are certificate requests in DER.
+type JoinRequest struct {
+	ID     *string `json:"id"`
+	Role   *string `json:"role"`
+	Member []byte  `json:"member"`
+	API    []byte  `json:"api"`
+}
+
+// Admission is the response to POST /v1/join. Its certificates and its key are in DER.
+type Admission struct {
+	ID     string `json:"id"`
+	CA     []byte `json:"ca,omitzero"`
+	Member []byte `json:"member,omitzero"`
+	API    []byte `json:"api,omitzero"`
+	CAKey  []byte `json:"ca_key,omitzero"`
 }

@@ -19,7 +19,6 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/trivetpb"
-	"trivet/raftnode"
 	"trivet/store"
 )
 
@@ -372,18 +371,14 @@ func FuzzMemberDocuments(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for _, known := range []strictjson.FieldSet{strictjson.Fields(memberTo), strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation)} {
-			var v memberDocument
-			_, p := v.form().only(known, 0).decode(data)
-			if p != nil {
-				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
-				require.True(t, utf8.ValidString(p.Detail))
-				continue
-			}
-			require.True(t, json.Valid(data))
-			require.True(t, known.Has(memberTo) || v.to == "")
-			require.True(t, known.Has(memberID) || v.NewMember == (raftnode.NewMember{}))
-			require.True(t, utf8.ValidString(v.ID+v.Peer+v.Incarnation+v.to))
+		body := func(int) ([]byte, *trivetpb.Problem) { return data, nil }
+		if m, p := NewMember(body); accepted(t, p) {
+			requireOnlyFields(t, data, "id", "peer", "role", "incarnation")
+			require.True(t, utf8.ValidString(m.ID+m.Peer+m.Incarnation))
+		}
+		if to, p := Transfer(body); accepted(t, p) {
+			requireOnlyFields(t, data, "to")
+			require.True(t, utf8.ValidString(to))
 		}
 	})
 }

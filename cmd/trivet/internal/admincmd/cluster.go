@@ -61,7 +61,7 @@ func sendChange(f *connect.Flags, r client.JSONRequest, response any) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(b, response); err != nil {
+	if err := apijson.Unmarshal(b, response); err != nil {
 		return nil, cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
 	}
 	return b, nil
@@ -100,7 +100,7 @@ status is 1 if another member has the ID or address.`,
 	role := cli.ChoiceFlag(cmd, "role", "role of the new member", "voter", "replica")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		body, err := json.Marshal(map[string]string{"id": args[0], "peer": args[1], "role": role.Value})
+		body, err := json.Marshal(apijson.NewMember{ID: &args[0], Peer: &args[1], Role: &role.Value})
 		if err != nil {
 			return err
 		}
@@ -255,9 +255,9 @@ The exit status is 1 if the voter does not exist or does not catch up in time.`,
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		document := map[string]string{}
+		var document apijson.Transfer
 		if len(args) == 1 {
-			document["to"] = args[0]
+			document.To = args[0]
 		}
 		body, err := json.Marshal(document)
 		if err != nil {

@@ -44,7 +44,7 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 		return nil, err
 	}
 	return func(r raftnode.JoinRequest) (raftnode.Joined, error) {
-		body, err := json.Marshal(map[string]string{"id": r.ID, "peer": r.Peer, "role": "replica", "incarnation": r.Incarnation})
+		body, err := json.Marshal(apijson.NewMember{ID: &r.ID, Peer: &r.Peer, Role: new("replica"), Incarnation: r.Incarnation})
 		if err != nil {
 			return raftnode.Joined{}, err
 		}

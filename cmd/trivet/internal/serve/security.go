@@ -22,6 +22,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/httpapi"
+	"trivet/internal/apijson"
 	"trivet/internal/certs"
 	"trivet/raftnode"
 )
@@ -313,7 +314,7 @@ func (f *securityFlags) fetchCerts(ctx context.Context, id, role string, hosts, 
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(map[string]any{"id": id, "role": role, "member": memberRequest, "api": apiRequest})
+	body, err := json.Marshal(apijson.JoinRequest{ID: &id, Role: &role, Member: memberRequest, API: apiRequest})
 	if err != nil {
 		return err
 	}
@@ -321,12 +322,7 @@ func (f *securityFlags) fetchCerts(ctx context.Context, id, role string, hosts, 
 	if err != nil {
 		return err
 	}
-	var got struct {
-		CA     []byte `json:"ca"`
-		Member []byte `json:"member"`
-		API    []byte `json:"api"`
-		CAKey  []byte `json:"ca_key"`
-	}
+	var got apijson.Admission
 	if err := json.Unmarshal(response, &got); err != nil {
 		return errors.New("--join: bad_response: not a Trivet response")
 	}
