@@ -18,7 +18,7 @@ func TestCheckDocument(t *testing.T) {
 	require.ErrorContains(t, CheckDocument([]byte(`{"x":[{"a":{},"\u0061":2}]}`)), `field "a" appears twice`)
 }
 
-func TestSplitAgreesWithTheDocumentAndMembersFunctions(t *testing.T) {
+func TestSplitAgreesWithCompactAndMembers(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(options ...string) string {
 		token := options[r.IntN(len(options))]
@@ -35,7 +35,7 @@ func TestSplitAgreesWithTheDocumentAndMembersFunctions(t *testing.T) {
 		}
 		text := []byte(pick("") + pick("{", "{", "{", "[") + strings.Join(fields, pick(",")) + pick("}", "}", "}", "]"))
 		document, members := s.Split(text)
-		if want := Document(text); want == nil || want[0] != '{' {
+		if want, err := Compact(text); err != nil || CheckDocument(want) != nil || want[0] != '{' {
 			require.Nil(t, document, "%q", text)
 		} else {
 			clear(text)

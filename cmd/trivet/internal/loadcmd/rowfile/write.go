@@ -20,7 +20,7 @@ const (
 	ExpiresColumn = "trivet_expires_at"
 	// TTLColumn has the full TTL of a key that touch can renew.
 	TTLColumn = "trivet_ttl"
-	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Document rejects, or that has
+	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Splitter rejects, or that has
 	// a field named like one of these columns.
 	ValueColumn = "trivet_value"
 	// Key64Column and Value64Column have the base64 of a key or value that is not UTF-8, or that has a NUL byte, which
