@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"trivet/client/internal/apitoken"
 	"trivet/internal/apijson"
@@ -91,7 +90,7 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := apitoken.New(random)
-	if created, err = c.createToken(ctx, t, credentialJSON{Hash: hash}); err != nil {
+	if created, err = c.createToken(ctx, t, apijson.NewToken{Hash: &hash}); err != nil {
 		return "", Token{}, err
 	}
 	return secret, created, nil
@@ -103,27 +102,29 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 // time, until [Client.TokenRevoke]. Repeating the call renews the binding if t.TTL is set. TokenBind
 // requires an admin token.
 func (c *Client) TokenBind(ctx context.Context, identity string, t NewToken) (Token, error) {
-	return c.createToken(ctx, t, credentialJSON{Certificate: &identity})
+	return c.createToken(ctx, t, apijson.NewToken{Certificate: &identity})
 }
 
 // TokenRebind is like [Client.TokenBind], but also replaces the permissions of an existing binding
 // with the same name. Its clients are not interrupted.
 func (c *Client) TokenRebind(ctx context.Context, identity string, t NewToken) (Token, error) {
-	return c.createToken(ctx, t, credentialJSON{Certificate: &identity, Replace: true})
+	return c.createToken(ctx, t, apijson.NewToken{Certificate: &identity, Replace: true})
 }
 
-func (c *Client) createToken(ctx context.Context, t NewToken, credential credentialJSON) (created Token, _ error) {
+// createToken creates a token. doc says how clients authenticate as it.
+func (c *Client) createToken(ctx context.Context, t NewToken, doc apijson.NewToken) (Token, error) {
 	op := "create a token " + strconv.Quote(t.Name)
-	doc := newTokenJSON{Name: t.Name, Rules: []apijson.Rule{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
+	doc.Name, doc.Admin, doc.Metrics, doc.Join = &t.Name, t.Admin, t.Metrics, t.Join
 	if t.TTL != 0 {
 		if e := checkTTL(op, t.TTL); e != nil {
 			return Token{}, e
 		}
-		doc.TTL = roundTTL(t.TTL).String()
+		doc.TTL = new(apijson.Duration(roundTTL(t.TTL)))
 	}
 	for _, rule := range t.Rules {
-		sent, ok := rule.json()
-		if !ok {
+		sent := apijson.NewRule(string(rule.Of), rule.Prefix, string(rule.Right))
+		sent.All = rule.All
+		if kind, _ := sent.Target(); kind == "" {
 			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks, pools, pool, indexes or enqueue, not %q", string(rule.Of))
 		}
 		if rule.All == (rule.Prefix != "") {
@@ -133,14 +134,11 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 	}
 	r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	r.setJSON(doc)
-	r.decode = func(a *response) (err error) {
-		created, err = tokenOf(a)
-		return err
-	}
+	created := expectJSON(r, "id or name", isToken)
 	if err := c.do(ctx, r); err != nil {
 		return Token{}, err
 	}
-	return created, nil
+	return tokenOf(*created), nil
 }
 
 // Tokens returns all API tokens, sorted by ID. It requires an admin token.
@@ -150,46 +148,22 @@ func (c *Client) Tokens(ctx context.Context, opts ...Freshness) ([]Token, error)
 	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
 		return nil, e
 	}
-	var tokens []Token
-	r.decode = func(a *response) error {
-		var doc struct {
-			Tokens *[]tokenJSON `json:"tokens"`
-		}
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if doc.Tokens == nil {
-			return missing("tokens")
-		}
-		tokens = nil
-		for i := range *doc.Tokens {
-			t, err := (*doc.Tokens)[i].token()
-			if err != nil {
-				return err
-			}
-			tokens = append(tokens, t)
-		}
-		return nil
-	}
+	doc := expectJSON(r, "complete list of tokens", func(j *apijson.Tokens) bool { return isPage(j.Tokens, "", isToken) })
 	if err := c.do(ctx, r); err != nil {
 		return nil, err
 	}
-	return tokens, nil
+	return apijson.Map(doc.Tokens.Slice(), tokenOf), nil
 }
 
 // TokenSelf describes the client's own API token. It returns [ErrTokenNotFound] if the client has
 // no token and the cluster does not require one.
 func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 	r := &request{op: "own token", method: http.MethodGet, path: tokensPath + "/self"}
-	var own Token
-	r.decode = func(a *response) (err error) {
-		own, err = tokenOf(a)
-		return err
-	}
+	own := expectJSON(r, "id or name", isToken)
 	if err := c.do(ctx, r); err != nil {
 		return Token{}, noToken(err)
 	}
-	return own, nil
+	return tokenOf(*own), nil
 }
 
 // TokenRevoke revokes an API token, given its ID or full text. Afterwards no member applies writes
@@ -204,18 +178,7 @@ func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "missing token ID")
 	}
 	r := &request{op: op, method: http.MethodDelete, path: tokensPath + "/" + url.PathEscape(id), write: true, wantsSession: true, kind: otherCall, key: op}
-	r.decode = func(a *response) error {
-		var doc struct {
-			Revoked bool `json:"revoked"`
-		}
-		if err := decodeJSON(a, &doc); err != nil {
-			return err
-		}
-		if !doc.Revoked {
-			return missing("revoked")
-		}
-		return nil
-	}
+	expectJSON(r, "revoked", func(j *apijson.Revoked) bool { return j.Revoked })
 	return noToken(c.do(ctx, r))
 }
 
@@ -227,107 +190,15 @@ func noToken(err error) error {
 	return err
 }
 
-type newTokenJSON struct {
-	Name    string         `json:"name"`
-	Rules   []apijson.Rule `json:"rules"`
-	Admin   bool           `json:"admin"`
-	Metrics bool           `json:"metrics"`
-	Join    bool           `json:"join"`
-	TTL     string         `json:"ttl,omitempty"`
-	credentialJSON
-}
+func isToken(j *apijson.Token) bool { return j.ID != "" && j.Name != "" }
 
-// credentialJSON says how clients authenticate as a new token. Either Hash or Certificate is set; Replace
-// applies only to the latter.
-type credentialJSON struct {
-	Hash        string  `json:"hash,omitempty"`
-	Certificate *string `json:"certificate,omitempty"`
-	Replace     bool    `json:"replace,omitempty"`
-}
-
-// json returns the JSON form of the rule; false if its kind is unknown.
-func (r TokenRule) json() (j apijson.Rule, ok bool) {
-	j.Right, j.All = string(r.Right), r.All
-	text := utf8.ValidString(r.Prefix)
-	switch {
-	case r.Of == RuleOfKeys && text:
-		j.Keys = &r.Prefix
-	case r.Of == RuleOfKeys:
-		j.Keys64 = []byte(r.Prefix)
-	case r.Of == RuleOfLocks && text:
-		j.Locks = &r.Prefix
-	case r.Of == RuleOfLocks:
-		j.Locks64 = []byte(r.Prefix)
-	case r.Of == RuleOfPools:
-		j.Pools = &r.Prefix
-	case r.Of == RuleOfOnePool:
-		j.Pool = &r.Prefix
-	case r.Of == RuleOfIndexes:
-		j.Indexes = &r.Prefix
-	case r.Of == RuleOfEnqueue:
-		j.Enqueue = &r.Prefix
-	default:
-		return j, false
+func tokenOf(j apijson.Token) Token {
+	return Token{
+		ID: j.ID, Name: j.Name, Admin: j.Admin, Metrics: j.Metrics, Join: j.Join, UsedBy: apijson.Value(j.UsedBy),
+		Age: time.Duration(j.Age), Remaining: time.Duration(apijson.Value(j.Remaining)), Certificate: j.Certificate,
+		Rules: apijson.Map(j.Rules, func(r apijson.Rule) TokenRule {
+			kind, prefix := r.Target()
+			return TokenRule{Of: RuleKind(kind), Prefix: prefix, All: prefix == "" && RuleKind(kind) != RuleOfOnePool, Right: Right(r.Right)}
+		}),
 	}
-	return j, true
-}
-
-func ruleOf(j *apijson.Rule) TokenRule {
-	r := TokenRule{Right: Right(j.Right)}
-	switch {
-	case j.Keys != nil:
-		r.Of, r.Prefix = RuleOfKeys, *j.Keys
-	case j.Keys64 != nil:
-		r.Of, r.Prefix = RuleOfKeys, string(j.Keys64)
-	case j.Locks != nil:
-		r.Of, r.Prefix = RuleOfLocks, *j.Locks
-	case j.Locks64 != nil:
-		r.Of, r.Prefix = RuleOfLocks, string(j.Locks64)
-	case j.Pools != nil:
-		r.Of, r.Prefix = RuleOfPools, *j.Pools
-	case j.Pool != nil:
-		r.Of, r.Prefix = RuleOfOnePool, *j.Pool
-	case j.Indexes != nil:
-		r.Of, r.Prefix = RuleOfIndexes, *j.Indexes
-	case j.Enqueue != nil:
-		r.Of, r.Prefix = RuleOfEnqueue, *j.Enqueue
-	}
-	r.All = r.Prefix == "" && r.Of != RuleOfOnePool
-	return r
-}
-
-type tokenJSON struct {
-	ID        string           `json:"id"`
-	Name      string           `json:"name"`
-	Admin     bool             `json:"admin"`
-	Metrics   bool             `json:"metrics"`
-	Rules     []apijson.Rule   `json:"rules"`
-	Age       apijson.Duration `json:"age"`
-	Remaining apijson.Duration `json:"remaining"`
-	Join      bool             `json:"join"`
-	UsedBy    string           `json:"used_by"`
-
-	Certificate string `json:"certificate"`
-}
-
-func (j *tokenJSON) token() (Token, error) {
-	if j.ID == "" || j.Name == "" {
-		return Token{}, missing("id or name")
-	}
-	t := Token{
-		ID: j.ID, Name: j.Name, Admin: j.Admin, Metrics: j.Metrics, Join: j.Join, UsedBy: j.UsedBy,
-		Age: time.Duration(j.Age), Remaining: time.Duration(j.Remaining), Certificate: j.Certificate,
-	}
-	for i := range j.Rules {
-		t.Rules = append(t.Rules, ruleOf(&j.Rules[i]))
-	}
-	return t, nil
-}
-
-func tokenOf(a *response) (Token, error) {
-	var doc tokenJSON
-	if err := decodeJSON(a, &doc); err != nil {
-		return Token{}, err
-	}
-	return doc.token()
 }

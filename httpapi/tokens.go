@@ -8,6 +8,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -41,7 +42,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
-	c.respond(http.StatusCreated, media.JSON, encode.Token(token, secret, s.node.Store().ClockMS()))
+	c.respondJSON(http.StatusCreated, encode.Token(token, secret, s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -73,7 +74,7 @@ func (s *Server) ownToken(c *call) *trivetpb.Problem {
 	if c.caller == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this member does not require one"}
 	}
-	c.respond(http.StatusOK, media.JSON, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS()))
+	c.respondJSON(http.StatusOK, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -91,8 +92,6 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.audit().describeToken(token, 0)
-	b := encode.AppendText([]byte(`{"revoked":true,`), "id", access.FormatID(token.Id))
-	b = encode.AppendText(append(b, ','), "name", token.Name)
-	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respondJSON(http.StatusOK, apijson.Revoked{Revoked: true, ID: access.FormatID(token.Id), Name: token.Name})
 	return nil
 }

@@ -1,11 +1,12 @@
 package encode
 
 import (
+	"slices"
 	"strconv"
+	"strings"
 
-	"trivet/httpapi/internal/request"
-	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -34,64 +35,27 @@ func Quota(prefix string, limit uint64) []byte {
 	return append(appendQuotaLimit(nil, prefix, limit), '}', '\n')
 }
 
-// appendToken appends the fields of a token.
-func appendToken(b []byte, t *trivetpb.APIToken, clock uint64) []byte {
-	b = AppendText(b, "id", access.FormatID(t.Id))
-	b = AppendText(append(b, ','), "name", t.Name)
-	b = appendBool(b, `,"admin":`, t.Admin)
-	b = appendBool(b, `,"metrics":`, t.Metrics)
-	b = append(b, `,"rules":[`...)
-	for i, rule := range t.Rules {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		name, prefix := access.RuleField(rule)
-		b = strictjson.AppendBytes(append(b, '{'), name, prefix)
-		for word, right := range request.Rights {
-			if right == rule.Right {
-				b = AppendText(append(b, ','), "right", word)
-			}
-		}
-		b = append(b, '}')
+// Token returns an API token, with its secret unless that is empty.
+func Token(t *trivetpb.APIToken, secret string, clockMS uint64) apijson.Token {
+	doc := apijson.Token{
+		Secret: secret, ID: access.FormatID(t.Id), Name: t.Name, Admin: t.Admin, Metrics: t.Metrics,
+		Age: apijson.Milliseconds(max(clockMS, t.CreatedMs) - t.CreatedMs), Certificate: t.Certificate, Join: t.Join,
 	}
-	b = AppendDuration(append(b, ']'), `,"age":`, max(clock, t.CreatedMs)-t.CreatedMs)
+	for _, rule := range t.Rules {
+		kind, prefix := access.RuleField(rule)
+		doc.Rules = append(doc.Rules, apijson.NewRule(kind, string(prefix), strings.ToLower(rule.Right.String())))
+	}
 	if t.DeadlineMs != 0 {
-		b = AppendDuration(b, `,"remaining":`, max(clock, t.DeadlineMs)-clock)
-	}
-	if t.Certificate != "" {
-		b = AppendText(append(b, ','), "certificate", t.Certificate)
+		doc.Remaining = new(apijson.Milliseconds(max(clockMS, t.DeadlineMs) - clockMS))
 	}
 	if t.Join {
-		b = appendBool(b, `,"join":`, true)
-		b = AppendText(append(b, ','), "used_by", string(t.UsedBy))
+		doc.UsedBy = new(string(t.UsedBy))
 	}
-	return b
-}
-
-// Token encodes an API token, with its secret unless that is empty.
-func Token(token *trivetpb.APIToken, secret string, clockMS uint64) []byte {
-	b := []byte{'{'}
-	if secret != "" {
-		b = append(AppendText(b, "token", secret), ',')
-	}
-	b = appendToken(b, token, clockMS)
-	return append(b, '}', '\n')
+	return doc
 }
 
 // Tokens writes a list of API tokens.
 func (w *Writer) Tokens(revision uint64, tokens *store.APITokens, clockMS uint64) {
-	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
-	w.Buf.B = append(w.Buf.B, `,"tokens":[`...)
-	first := true
-	for token := range tokens.All() {
-		if !first {
-			w.Buf.B = append(w.Buf.B, ',')
-		}
-		first = false
-		w.Buf.B = append(appendToken(append(w.Buf.B, '{'), token.APIToken, clockMS), '}')
-		if !w.Out.Spill() {
-			break
-		}
-	}
-	w.Buf.B = append(w.Buf.B, ']', '}', '\n')
+	list := apijson.ListOf(slices.Collect(tokens.All()), func(t *access.Token) apijson.Token { return Token(t.APIToken, "", clockMS) })
+	w.document(apijson.Tokens{Revision: revision, Tokens: list})
 }

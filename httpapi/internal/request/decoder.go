@@ -8,7 +8,7 @@ import (
 // decoder decodes a JSON document of the API.
 type decoder struct {
 	strictjson.Decoder
-	// elements counts the operations, comparisons, increments, guards and token rules decoded so far.
+	// elements counts the operations, comparisons, increments and guards decoded so far.
 	elements int
 	// depth is the number of txns that surround the current position.
 	depth int

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/hex"
 
-	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -13,146 +13,48 @@ import (
 // tokenBytes is the maximum body size for creating a token. It allows for escaped prefixes.
 const tokenBytes = 64 << 10
 
-// The indexes in tokenFields.
-const (
-	tokenName = iota
-	tokenRules
-	tokenAdmin
-	tokenMetrics
-	tokenJoin
-	tokenTTL
-	tokenHash
-	tokenCertificate
-	tokenReplace
+var (
+	rights    = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
+	ruleKinds = map[string]access.Kind{
+		"keys": access.Keys, "locks": access.Locks, "pools": access.Pools, "pool": access.Pools, "indexes": access.Indexes, "enqueue": access.Enqueue,
+	}
 )
-
-var tokenFields = []string{
-	tokenName: "name", tokenRules: "rules", tokenAdmin: "admin", tokenMetrics: "metrics", tokenJoin: "join", tokenTTL: "ttl", tokenHash: "hash",
-	tokenCertificate: "certificate", tokenReplace: "replace",
-}
-
-// The indexes in ruleFields.
-const (
-	ruleKeys = iota
-	ruleKeys64
-	ruleLocks
-	ruleLocks64
-	rulePools
-	rulePool
-	ruleIndexes
-	ruleEnqueue
-	ruleRight
-	ruleAll
-)
-
-var ruleFields = []string{
-	ruleKeys: "keys", ruleKeys64: "keys64", ruleLocks: "locks", ruleLocks64: "locks64", rulePools: "pools",
-	rulePool: "pool", ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right", ruleAll: "all",
-}
-
-// Rights maps the names of permissions to their values.
-var Rights = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
 
 // Token decodes a new API token. needsSecret is set if it has neither a hash nor a certificate.
 func Token(body Body) (create *trivetpb.TokenCreate, needsSecret bool, _ *trivetpb.Problem) {
-	token := &trivetpb.APIToken{}
-	create = &trivetpb.TokenCreate{Token: token}
-	given, p := body.decode(tokenBytes, form{tokenFields, strictjson.Fields(tokenName), func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case tokenName:
-			token.Name, err = d.Text()
-		case tokenRules:
-			err = d.Array(func() *strictjson.Error {
-				if err := d.countElement(); err != nil {
-					return err
-				}
-				rule, err := d.decodeRule()
-				if len(token.Rules) <= store.MaxAPITokenRules {
-					token.Rules = append(token.Rules, rule)
-				}
-				return err
-			})
-		case tokenAdmin:
-			token.Admin, err = d.Bool()
-		case tokenMetrics:
-			token.Metrics, err = d.Bool()
-		case tokenJoin:
-			token.Join, err = d.Bool()
-		case tokenReplace:
-			create.Replace, err = d.Bool()
-		case tokenTTL:
-			create.TtlMs, err = d.duration(minTTL, maxTTL)
-		case tokenCertificate:
-			if token.Certificate, err = d.Text(); err == nil && !access.IsIdentity(token.Certificate) {
-				err = d.Fail("must be CN=NAME, DNS=NAME or URI=URI")
-			}
-		case tokenHash:
-			var text string
-			if text, err = d.Text(); err != nil {
-				return err
-			}
-			var bad error
-			if token.Hash, bad = hex.DecodeString(text); bad != nil {
-				err = d.Fail("must be the SHA-256 of the secret's bytes, in hexadecimal digits")
-			}
+	var doc apijson.NewToken
+	v := body.unmarshal(tokenBytes, &doc)
+	token := &trivetpb.APIToken{Name: apijson.Value(doc.Name), Admin: doc.Admin, Metrics: doc.Metrics, Join: doc.Join}
+	create = &trivetpb.TokenCreate{Token: token, Replace: doc.Replace, TtlMs: v.duration("ttl", doc.TTL, minTTL, maxTTL)}
+	each(v, "rules", doc.Rules, func(r apijson.Rule) {
+		if rule := v.rule(r); len(token.Rules) <= store.MaxAPITokenRules { // one too many is enough for the store to refuse
+			token.Rules = append(token.Rules, rule)
 		}
-		return err
-	}})
-	if given.Has(tokenCertificate) && !given.Has(tokenHash) {
-		token.Hash = access.IdentityHash(token.Certificate)
+	})
+	if doc.Certificate != nil {
+		v.check(access.IsIdentity(*doc.Certificate), "certificate: must be CN=NAME, DNS=NAME or URI=URI")
+		token.Certificate, token.Hash = *doc.Certificate, access.IdentityHash(*doc.Certificate)
 	}
-	return create, !given.Has(tokenHash) && !given.Has(tokenCertificate), p
+	if doc.Hash != nil {
+		var err error
+		token.Hash, err = hex.DecodeString(*doc.Hash)
+		v.check(err == nil, "hash: must be the SHA-256 of the secret's bytes, in hexadecimal digits")
+	}
+	v.require("name", doc.Name != nil)
+	return create, doc.Hash == nil && doc.Certificate == nil, v.problem
 }
 
-func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
-	d.SkipSpace()
-	at := d.Pos
-	rule, all := &trivetpb.AccessRule{}, false
-	seen, err := d.Object(ruleFields, func(place int) (err *strictjson.Error) {
-		switch place {
-		case ruleKeys, ruleLocks:
-			rule.Prefix, err = d.bytes(fieldPrefix)
-		case ruleKeys64, ruleLocks64:
-			rule.Prefix, err = d.bytes(fieldPrefix64)
-		case rulePools, rulePool, ruleIndexes, ruleEnqueue:
-			rule.Prefix, err = d.Raw()
-		case ruleRight:
-			rule.Right, err = named(d, Rights, "none, read or write")
-		case ruleAll:
-			all, err = d.Bool()
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case seen.Has(ruleIndexes):
-		rule.Kind = access.Indexes
-	case seen.Has(ruleEnqueue):
-		rule.Kind = access.Enqueue
-	case seen.Has(rulePools) || seen.Has(rulePool):
-		rule.Kind, rule.Exact = access.Pools, seen.Has(rulePool)
-	case seen.Has(ruleLocks) || seen.Has(ruleLocks64):
-		rule.Kind = access.Locks
-	}
-	empty := len(rule.Prefix) == 0
+func (v *validator) rule(r apijson.Rule) *trivetpb.AccessRule {
+	kind, prefix := r.Target()
+	right, known := rights[r.Right]
+	v.check(known || r.Right == "", ".right: must be none, read or write")
+	v.check(known && kind != "", `: must have a right, and a prefix as keys, locks, pools, pool, indexes or enqueue: {"keys":"app/","right":"write"}`)
+	v.check(prefix != "" || kind != "pool", ": field pool is empty")
+	v.check(prefix != "" || r.All, `: has an empty prefix, which matches every name: give a prefix, or add "all":true if that is intended`)
+	v.check(prefix == "" || !r.All, ": field all requires an empty prefix")
+	rule := &trivetpb.AccessRule{Kind: ruleKinds[kind], Prefix: []byte(prefix), Exact: kind == "pool", Right: right}
 	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // a trailing slash selects an exact name
 		rule.Prefix, rule.Exact = bytes.CutSuffix(rule.Prefix, []byte("/"))
 	}
-	wrong := ""
-	switch which := seen &^ strictjson.Fields(ruleRight, ruleAll); {
-	case !seen.Has(ruleRight) || which == 0 || which&(which-1) != 0:
-		wrong = `must have a right, and a prefix as keys, locks, pools, pool, indexes or enqueue: {"keys":"app/","right":"write"}`
-	case empty && seen.Has(rulePool):
-		wrong = "field pool is empty"
-	case empty && !all:
-		wrong = `has an empty prefix, which matches every name: give a prefix, or add "all":true if that is intended`
-	case all && !empty:
-		wrong = "field all requires an empty prefix"
-	default:
-		return rule, nil
-	}
-	d.Pos = at
-	return nil, d.Fail("%s", wrong)
+	return rule
 }

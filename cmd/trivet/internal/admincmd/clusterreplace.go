@@ -42,7 +42,7 @@ of the remaining voters are healthy.`,
 			return err
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s was removed; start its replacement with --join and --join-token-file\n", args[0])
-		return printJoinToken(cmd, f, newTokenJSON{Name: "join", Join: true, TTL: "1h"})
+		return printJoinToken(cmd, f, "1h")
 	})
 	return cmd
 }

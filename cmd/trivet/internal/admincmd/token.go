@@ -25,7 +25,6 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/apijson"
 	"trivet/internal/certs"
-	"trivet/internal/units"
 )
 
 // NewToken returns the token command.
@@ -45,35 +44,6 @@ their permissions. All subcommands except self and reset require an admin token.
 	}
 	cmd.AddCommand(newTokenCreate(), newTokenJoin(), newTokenList(), newTokenRevoke(), newTokenFree(), newTokenSelf(), newTokenReset())
 	return cmd
-}
-
-// tokenJSON is an API token as the HTTP API returns it.
-type tokenJSON struct {
-	ID        string         `json:"id"`
-	Name      string         `json:"name"`
-	Admin     bool           `json:"admin"`
-	Metrics   bool           `json:"metrics"`
-	Rules     []apijson.Rule `json:"rules"`
-	Age       string         `json:"age"`
-	Remaining string         `json:"remaining"`
-	Join      bool           `json:"join"`
-	UsedBy    string         `json:"used_by"`
-
-	Certificate string `json:"certificate,omitempty"`
-}
-
-// newTokenJSON is the request body of POST /v1/tokens.
-type newTokenJSON struct {
-	Name    string         `json:"name"`
-	Rules   []apijson.Rule `json:"rules,omitempty"`
-	Admin   bool           `json:"admin,omitempty"`
-	Metrics bool           `json:"metrics,omitempty"`
-	Join    bool           `json:"join,omitempty"`
-	TTL     string         `json:"ttl,omitempty"`
-	Hash    string         `json:"hash,omitempty"`
-
-	Certificate string `json:"certificate,omitempty"`
-	Replace     bool   `json:"replace,omitempty"`
 }
 
 func newTokenCreate() *cobra.Command {
@@ -104,20 +74,19 @@ and add --replace to change its permissions.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	grants := []struct {
-		flag, right, usage string
-		rule               func(prefix string) apijson.Rule
-		prefixes           []string
+		flag, kind, right, usage string
+		prefixes                 []string
 	}{
-		{flag: "read", right: "read", usage: "prefix of keys that may be read", rule: keysRule},
-		{flag: "write", right: "write", usage: "prefix of keys that may be read and written", rule: keysRule},
-		{flag: "none", right: "none", usage: "prefix of keys to deny access to", rule: keysRule},
-		{flag: "lock", right: "write", usage: "prefix of locks that may be acquired", rule: locksRule},
-		{flag: "read-pool", right: "read", usage: "prefix of pools that may be followed", rule: poolsRule},
-		{flag: "pool", right: "write", usage: "prefix of pools that may be joined and changed", rule: poolsRule},
-		{flag: "read-one-pool", right: "read", usage: "name of a pool that may be followed", rule: onePoolRule},
-		{flag: "one-pool", right: "write", usage: "name of a pool that may be joined and changed", rule: onePoolRule},
-		{flag: "index", right: "write", usage: "prefix of indexes that may be created and dropped, on keys that may be written", rule: indexesRule},
-		{flag: "enqueue", right: "write", usage: "prefix of queues to which jobs may be added", rule: enqueueRule},
+		{flag: "read", kind: "keys", right: "read", usage: "prefix of keys that may be read"},
+		{flag: "write", kind: "keys", right: "write", usage: "prefix of keys that may be read and written"},
+		{flag: "none", kind: "keys", right: "none", usage: "prefix of keys to deny access to"},
+		{flag: "lock", kind: "locks", right: "write", usage: "prefix of locks that may be acquired"},
+		{flag: "read-pool", kind: "pools", right: "read", usage: "prefix of pools that may be followed"},
+		{flag: "pool", kind: "pools", right: "write", usage: "prefix of pools that may be joined and changed"},
+		{flag: "read-one-pool", kind: "pool", right: "read", usage: "name of a pool that may be followed"},
+		{flag: "one-pool", kind: "pool", right: "write", usage: "name of a pool that may be joined and changed"},
+		{flag: "index", kind: "indexes", right: "write", usage: "prefix of indexes that may be created and dropped, on keys that may be written"},
+		{flag: "enqueue", kind: "enqueue", right: "write", usage: "prefix of queues to which jobs may be added"},
 	}
 	for i := range grants {
 		flags.StringArrayVar(&grants[i].prefixes, grants[i].flag, nil, grants[i].usage)
@@ -126,11 +95,11 @@ and add --replace to change its permissions.`,
 	unlimited := []string{"read", "write", "lock", "read-pool", "pool", "index", "enqueue"}
 	all := flags.StringSlice("all", nil, "`permission` to grant without a prefix: "+strings.Join(unlimited, ", "))
 	cli.NotFromEnv(cmd, "all")
-	t := newTokenJSON{}
+	var t apijson.NewToken
 	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
-	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d; pauses during an outage (default: no expiry)")
-	flags.StringVar(&t.Certificate, "certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
+	ttl := flags.String("ttl", "", "token lifetime, such as 720h or 90d; pauses during an outage (default: no expiry)")
+	identity := flags.String("certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
 	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
 	cli.NotFromEnv(cmd, "replace")
@@ -140,16 +109,17 @@ and add --replace to change its permissions.`,
 	cli.NotFromEnv(cmd, "enqueue")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		t.Name = strings.TrimSpace(args[0])
-		if kind, name, ok := strings.Cut(t.Certificate, "="); ok { // openssl prints "CN = name"
-			t.Certificate = strings.ToUpper(strings.TrimSpace(kind)) + "=" + strings.TrimSpace(name)
-			if strings.HasPrefix(t.Certificate, "CN=") && strings.Contains(name, "=") {
+		t.Name = new(strings.TrimSpace(args[0]))
+		if kind, name, ok := strings.Cut(*identity, "="); ok { // openssl prints "CN = name"
+			*identity = strings.ToUpper(strings.TrimSpace(kind)) + "=" + strings.TrimSpace(name)
+			if strings.HasPrefix(*identity, "CN=") && strings.Contains(name, "=") {
 				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %q is compared with the common name only, not with the whole subject\n", name)
 			}
 		}
-		if cmd.Flags().Changed("certificate") && !access.IsIdentity(t.Certificate) {
-			return cli.Failf(cli.ExitUsage, "--certificate: %q is not an identity: use CN=NAME, DNS=NAME or URI=URI", t.Certificate)
+		if cmd.Flags().Changed("certificate") && !access.IsIdentity(*identity) {
+			return cli.Failf(cli.ExitUsage, "--certificate: %q is not an identity: use CN=NAME, DNS=NAME or URI=URI", *identity)
 		}
+		t.Certificate = apijson.UnlessZero(*identity)
 		for _, name := range *all {
 			if !slices.Contains(unlimited, name) {
 				return cli.Failf(cli.ExitUsage, "--all: %q is not one of %s", name, strings.Join(unlimited, ", "))
@@ -165,55 +135,39 @@ and add --replace to change its permissions.`,
 				} else if strings.Contains(prefix, ",") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix with a comma; repeat the flag for several\n", g.flag, prefix)
 				}
-				rule := g.rule(prefix)
+				rule := apijson.NewRule(g.kind, prefix, g.right)
 				if (rule.Pools != nil || rule.Pool != nil) && strings.Contains(prefix, "/") {
 					return cli.Failf(cli.ExitUsage, "--%s %q grants nothing, because pool names have no slash; for a single pool, use --one-pool NAME or --read-one-pool NAME", g.flag, prefix)
 				}
-				rule.Right, rule.All = g.right, prefix == ""
+				rule.All = prefix == ""
 				t.Rules = append(t.Rules, rule)
 			}
 		}
 		if len(t.Rules) == 0 && !t.Admin && !t.Metrics {
 			return cli.Failf(cli.ExitUsage, "the token has no permissions: specify --read, --write, --lock, --pool, --enqueue, --metrics or --admin")
 		}
-		return createToken(cmd, f, t, func(secret string) (string, error) { return secret, nil })
+		return createToken(cmd, f, t, *ttl, func(secret string) (string, error) { return secret, nil })
 	})
 	return cmd
 }
 
-func keysRule(prefix string) (r apijson.Rule) {
-	r.Keys, r.Keys64 = connect.TextOrBytes([]byte(prefix))
-	return r
-}
-
-func locksRule(prefix string) (r apijson.Rule) {
-	r.Locks, r.Locks64 = connect.TextOrBytes([]byte(prefix))
-	return r
-}
-
-func poolsRule(prefix string) apijson.Rule   { return apijson.Rule{Pools: &prefix} }
-func onePoolRule(name string) apijson.Rule   { return apijson.Rule{Pool: &name} }
-func indexesRule(prefix string) apijson.Rule { return apijson.Rule{Indexes: &prefix} }
-func enqueueRule(prefix string) apijson.Rule { return apijson.Rule{Enqueue: &prefix} }
-
 // createToken creates a token and prints its secret, formatted by shown. The secret is generated locally and
 // only its hash is sent, so the request is safe to retry and the secret is not transmitted. A token that is
 // bound to a certificate has no secret, so its ID is printed instead.
-func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown func(secret string) (string, error)) error {
-	if t.TTL != "" || cli.OnCommandLine(cmd, "ttl") {
-		ttl, err := units.ParseDuration(t.TTL)
-		if err != nil {
-			return cli.Failf(cli.ExitUsage, "--ttl: %q: %v", t.TTL, err)
+func createToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, ttl string, shown func(secret string) (string, error)) error {
+	if ttl != "" || cli.OnCommandLine(cmd, "ttl") {
+		t.TTL = new(apijson.Duration)
+		if err := t.TTL.UnmarshalText([]byte(ttl)); err != nil {
+			return cli.Failf(cli.ExitUsage, "--ttl: %q: %v", ttl, err)
 		}
-		t.TTL = ttl.String()
 	}
-	if t.Certificate != "" {
+	if t.Certificate != nil {
 		return bindToken(cmd, f, t)
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
-	t.Hash = hex.EncodeToString(hash[:])
+	t.Hash = new(hex.EncodeToString(hash[:]))
 	body, err := json.Marshal(t)
 	if err != nil {
 		return err
@@ -224,7 +178,7 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 	connect.KeepSecret(cmd.OutOrStdout())
 	asJSON := f.JSON
 	f.JSON = false
-	var made tokenJSON
+	var made apijson.Token
 	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
 		text, err := shown(secret)
 		if err != nil {
@@ -234,20 +188,27 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 			_, err := fmt.Fprintln(out, text)
 			return err
 		}
-		return connect.NewJSON(out).Encode(struct {
-			Token string `json:"token"`
-			tokenJSON
-		}{text, made})
+		// Unlike the HTTP API, the command prints these fields even if they are empty.
+		doc := struct {
+			apijson.Token
+			Remaining string `json:"remaining"`
+			Join      bool   `json:"join"`
+			UsedBy    string `json:"used_by"`
+		}{made, "", made.Join, apijson.Value(made.UsedBy)}
+		if doc.Secret = text; made.Remaining != nil {
+			doc.Remaining = time.Duration(*made.Remaining).String()
+		}
+		return apijson.Write(out, doc)
 	})
 }
 
 // bindToken creates a token that is bound to a certificate identity, and prints its ID.
-func bindToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
+func bindToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken) error {
 	body, err := json.Marshal(t)
 	if err != nil {
 		return err
 	}
-	var made tokenJSON
+	var made apijson.Token
 	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
 		_, err := fmt.Fprintln(out, made.ID)
 		return err
@@ -267,8 +228,7 @@ the cluster, obtain certificates and join.`,
     --join https://10.0.0.1:7071 --join-token-file t`,
 		Args: cli.Takes(0, 0),
 	}
-	t := newTokenJSON{Name: "join", Join: true}
-	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "token lifetime; pauses during an outage")
+	ttl := cmd.Flags().String("ttl", "1h", "token lifetime; pauses during an outage")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {
@@ -277,19 +237,20 @@ the cluster, obtain certificates and join.`,
 		if f.CA == "" {
 			return cli.Failf(cli.ExitUsage, "--certs or --ca is missing: a join token identifies the cluster by its CA")
 		}
-		return printJoinToken(cmd, f, t)
+		return printJoinToken(cmd, f, *ttl)
 	})
 	return cmd
 }
 
 // printJoinToken creates and prints a join token. f must be checked and have a CA.
-func printJoinToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
+func printJoinToken(cmd *cobra.Command, f *connect.Flags, ttl string) error {
 	var lastConn atomic.Pointer[tls.ConnectionState] // TLS state of the last connection, which delivered the response
 	f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
 		lastConn.Store(&state)
 		return nil
 	}
-	return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(lastConn.Load(), secret, cmd.ErrOrStderr()) })
+	t := apijson.NewToken{Name: new("join"), Join: true}
+	return createToken(cmd, f, t, ttl, func(secret string) (string, error) { return JoinTokenFor(lastConn.Load(), secret, cmd.ErrOrStderr()) })
 }
 
 // JoinTokenFor returns a join token that pins the trust anchor of a connection. It writes a note if
@@ -326,10 +287,8 @@ clock, which does not advance while the cluster is idle.`,
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
-		var list struct {
-			Tokens []tokenJSON `json:"tokens"`
-		}
-		return getTokens(cmd, f, "/v1/tokens", &list, func(out io.Writer) error { return writeTokens(out, list.Tokens...) })
+		var list apijson.Tokens
+		return getTokens(cmd, f, "/v1/tokens", &list, func(out io.Writer) error { return writeTokens(out, list.Tokens.Slice()...) })
 	})
 	return cmd
 }
@@ -346,34 +305,31 @@ token and the member does not require one.`,
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
-		var own tokenJSON
+		var own apijson.Token
 		return getTokens(cmd, f, "/v1/tokens/self", &own, func(out io.Writer) error { return writeTokens(out, own) })
 	})
 	return cmd
 }
 
-func writeTokens(out io.Writer, tokens ...tokenJSON) error {
+func writeTokens(out io.Writer, tokens ...apijson.Token) error {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "ID\tNAME\tALLOWS\tAGE\tENDS IN")
 	for _, t := range tokens {
-		ends := t.Remaining
-		if ends == "" {
-			ends = "never"
+		ends := "never"
+		if t.Remaining != nil {
+			ends = displayDuration(time.Duration(*t.Remaining))
 		}
 		if t.Certificate != "" {
 			t.Name += " (certificate " + t.Certificate + ")"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, t.allows(), displayDuration(t.Age), displayDuration(ends))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, allows(t), displayDuration(time.Duration(t.Age)), ends)
 	}
 	return table.Flush()
 }
 
 // displayDuration rounds a duration for display.
-func displayDuration(text string) string {
-	d, err := time.ParseDuration(text)
+func displayDuration(d time.Duration) string {
 	switch {
-	case err != nil:
-		return text
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%dd", (d+12*time.Hour)/(24*time.Hour))
 	case d >= time.Minute:
@@ -383,13 +339,13 @@ func displayDuration(text string) string {
 }
 
 // allows summarizes the token's permissions for display.
-func (t *tokenJSON) allows() string {
+func allows(t apijson.Token) string {
 	var parts []string
 	switch {
 	case t.Admin:
 		parts = append(parts, "everything")
-	case t.Join && t.UsedBy != "":
-		parts = append(parts, "nothing more: it has let "+t.UsedBy+" in")
+	case t.Join && apijson.Value(t.UsedBy) != "":
+		parts = append(parts, "nothing more: it has let "+*t.UsedBy+" in")
 	case t.Join:
 		parts = append(parts, "one member to join")
 	}
@@ -397,25 +353,8 @@ func (t *tokenJSON) allows() string {
 		parts = append(parts, "metrics")
 	}
 	for _, r := range t.Rules {
-		prefix, what := "", ""
-		switch {
-		case r.Keys != nil:
-			prefix = *r.Keys
-		case r.Keys64 != nil:
-			prefix = string(r.Keys64)
-		case r.Locks != nil:
-			prefix, what = *r.Locks, "locks "
-		case r.Locks64 != nil:
-			prefix, what = string(r.Locks64), "locks "
-		case r.Pools != nil:
-			prefix, what = *r.Pools, "pools "
-		case r.Pool != nil:
-			prefix, what = *r.Pool, "the pool "
-		case r.Indexes != nil:
-			prefix, what = *r.Indexes, "indexes "
-		case r.Enqueue != nil:
-			prefix, what = *r.Enqueue, "new jobs of "
-		}
+		kind, prefix := r.Target()
+		what := map[string]string{"locks": "locks ", "pools": "pools ", "pool": "the pool ", "indexes": "indexes ", "enqueue": "new jobs of "}[kind]
 		parts = append(parts, r.Right+" "+what+displayPrefix(prefix))
 	}
 	return strings.Join(parts, ", ")
@@ -456,7 +395,7 @@ The exit status is 1 if the token does not exist.`,
 		}
 		// List the admin tokens before the revocation, because this command may revoke its own token.
 		last := isLastAdmin(f, id)
-		var gone tokenJSON
+		var gone apijson.Revoked
 		err := changeCluster(cmd, f, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {
 			_, err := fmt.Fprintf(out, "%s (%s) is revoked\n", gone.ID, gone.Name)
 			return err
@@ -475,13 +414,11 @@ func isLastAdmin(f *connect.Flags, id string) bool {
 	brief := *f
 	brief.Timeout = min(f.Timeout, connect.ResponseTimeout)
 	response, err := brief.Send(client.JSONRequest{Method: http.MethodGet, Path: "/v1/tokens"})
-	var list struct {
-		Tokens []tokenJSON `json:"tokens"`
-	}
-	if err != nil || json.Unmarshal(response, &list) != nil {
+	var list apijson.Tokens
+	if err != nil || apijson.Unmarshal(response, &list) != nil {
 		return false
 	}
-	admins := slices.DeleteFunc(list.Tokens, func(t tokenJSON) bool { return !t.Admin })
+	admins := slices.DeleteFunc(list.Tokens.Slice(), func(t apijson.Token) bool { return !t.Admin })
 	return len(admins) == 1 && admins[0].ID == id
 }
 

@@ -3,7 +3,6 @@ package backupcmd
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -13,12 +12,12 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/backup"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/access"
+	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -198,32 +197,18 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 
 // document returns the body of POST /v1/tokens that recreates a token.
 func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
-	doc := struct {
-		Name        string           `json:"name"`
-		Admin       bool             `json:"admin"`
-		Metrics     bool             `json:"metrics"`
-		Rules       []map[string]any `json:"rules,omitempty"`
-		TTL         string           `json:"ttl,omitempty"`
-		Hash        string           `json:"hash,omitempty"`
-		Certificate string           `json:"certificate,omitempty"`
-	}{Name: t.Name, Admin: t.Admin, Metrics: t.Metrics, Certificate: t.Certificate}
+	doc := apijson.NewToken{Name: &t.Name, Admin: t.Admin, Metrics: t.Metrics, Certificate: apijson.UnlessZero(t.Certificate)}
 	if t.Certificate == "" {
-		doc.Hash = hex.EncodeToString(t.Hash)
+		doc.Hash = new(hex.EncodeToString(t.Hash))
 	}
 	if t.DeadlineMs != 0 {
-		doc.TTL = max(s.remaining(t), time.Second).String()
+		doc.TTL = new(apijson.Duration(max(s.remaining(t), time.Second)))
 	}
 	for _, r := range t.Rules {
-		field, prefix := access.RuleField(r)
-		text := string(prefix)
-		if !utf8.Valid(prefix) {
-			field, text = field+"64", base64.StdEncoding.EncodeToString(prefix)
-		}
 		if !t.Admin { // earlier releases accepted rules for an admin, and ignored them
-			rule := map[string]any{field: text, "right": strings.ToLower(r.Right.String())}
-			if text == "" {
-				rule["all"] = true
-			}
+			kind, prefix := access.RuleField(r)
+			rule := apijson.NewRule(kind, string(prefix), strings.ToLower(r.Right.String()))
+			rule.All = len(prefix) == 0
 			doc.Rules = append(doc.Rules, rule)
 		}
 	}

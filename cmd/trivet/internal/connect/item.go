@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"trivet/client"
+	"trivet/internal/apijson"
 )
 
 // ItemJSON is an item in the format of the HTTP API. A key or value that is valid UTF-8 is in Key or Value.
@@ -28,19 +29,11 @@ type ItemJSON struct {
 
 func JSONOf(it client.Item) ItemJSON {
 	j := ItemJSON{CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease, Evictable: it.Evictable}
-	j.Key, j.Key64 = TextOrBytes([]byte(it.Key))
+	j.Key, j.Key64 = apijson.Split(it.Key)
 	if it.Value != nil {
-		j.Value, j.Value64 = TextOrBytes(it.Value)
+		j.Value, j.Value64 = apijson.Split(it.Value)
 	}
 	return j
-}
-
-func TextOrBytes(b []byte) (*string, []byte) {
-	if !utf8.Valid(b) {
-		return nil, b
-	}
-	text := string(b)
-	return &text, nil
 }
 
 // NewJSON returns an encoder for NDJSON that does not escape <, > and &.

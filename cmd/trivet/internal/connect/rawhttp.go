@@ -169,7 +169,7 @@ func (c *RawClient) GetJSON(ctx context.Context, target string, into any, status
 	}
 	for _, s := range statuses {
 		if s == status {
-			if err := json.Unmarshal(response, into); err != nil {
+			if err := apijson.Unmarshal(response, into); err != nil {
 				return fmt.Errorf("not a Trivet response: %w", err)
 			}
 			return nil
