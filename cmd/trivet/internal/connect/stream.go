@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // StreamedItem is an item of a Stream.
@@ -99,10 +101,13 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 	if retry, err := s.begin(resp); err != nil {
 		return retry, err
 	}
-	lines := lineDecoder{in: bufio.NewReaderSize(resp.Body, 64<<10)}
+	lines := jsontext.NewDecoder(bufio.NewReaderSize(resp.Body, 64<<10))
 	for ; s.Done < s.Total; s.Done++ {
-		line, err := lines.next()
-		if err != nil {
+		var line struct { // an item, or the problem that ended the response
+			StreamedItem
+			Problem *Problem `json:"problem"`
+		}
+		if err := json.UnmarshalDecode(lines, &line); err != nil {
 			return true, fmt.Errorf("%s: the response ended early: %w", endpoint, err)
 		}
 		if line.Problem != nil {
@@ -121,7 +126,7 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 // begin checks that a response starts or continues the stream.
 func (s *Stream) begin(resp *http.Response) (retry bool, err error) {
 	var p Problem
-	if resp.StatusCode != http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
+	if resp.StatusCode != http.StatusOK && json.UnmarshalRead(io.LimitReader(resp.Body, 1<<20), &p, jsontext.AllowInvalidUTF8(true)) == nil && p.Code != "" {
 		return p.Retryable, &p
 	}
 	revision, err1 := strconv.ParseUint(resp.Header.Get("Trivet-Revision"), 10, 64)
