@@ -41,7 +41,9 @@ func TestOperatorActions(t *testing.T) {
 	require.NoError(t, err)
 	o := &operator{testCluster: newTestCluster(t), t: t, archiver: &process{}, rnd: rand.New(rand.NewPCG(seed, 0))}
 	// All members have one command line, with the initial cluster that is easiest to duplicate.
-	o.args = []string{"--initial-cluster", o.peer(0), "--join", strings.Join(o.URLs(), ",")}
+	for _, m := range o.nodes {
+		m.Bootstrap = []string{"--initial-cluster", o.peer(0), "--join", strings.Join(o.URLs(), ",")}
+	}
 	o.growFrom(0)
 	o.load = startOperatorLoad(t, o.URLs())
 	o.seedData()

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -45,7 +46,10 @@ func (o *operator) restart(i int, program string) {
 // reconfigure sets a flag on all members, including those of later clusters.
 func (o *operator) reconfigure(flag, value string) {
 	o.t.Logf("    %s %s", flag, value)
-	o.args = append(o.args, flag, value) // the last one counts
+	if i := slices.Index(o.args, flag); i >= 0 {
+		o.args = slices.Delete(o.args, i, i+2)
+	}
+	o.args = append(o.args, flag, value)
 	for i := range o.nodes {
 		o.restart(i, "")
 	}

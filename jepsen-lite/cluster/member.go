@@ -25,7 +25,7 @@ type Member struct {
 	Certs string
 	// Bootstrap is --initial-cluster or --join with its value, both, or empty.
 	Bootstrap []string
-	// Args follow all other flags, and so override them.
+	// Args are further flags, none of which may repeat one that the other fields give.
 	Args []string
 	// Env is added to this process's environment.
 	Env []string
