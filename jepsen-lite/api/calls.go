@@ -159,9 +159,12 @@ func (c *Caller) Txn(ctx context.Context, n Node, t Txn, read bool, header map[s
 
 // JSON sends JSON and decodes what comes back.
 func (c *Caller) JSON(ctx context.Context, n Node, method, path string, in, out any, header map[string]string) Answer {
-	r := Request{Method: method, Path: path, Header: header, Read: method == "GET"}
+	target, err := url.Parse(path)
+	if err != nil {
+		return Answer{Type: history.Fail, Why: err.Error()}
+	}
+	r := Request{Method: method, Path: target.EscapedPath(), Query: target.Query(), Header: header, Read: method == "GET"}
 	if in != nil {
-		var err error
 		if r.Body, err = json.Marshal(in); err != nil {
 			return Answer{Type: history.Fail, Why: err.Error()}
 		}

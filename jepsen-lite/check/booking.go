@@ -45,6 +45,9 @@ func Bookings(calls []history.Call) *Result {
 			}
 		}
 	}
+	if commits[true] == 0 {
+		r.inconclusive("nothing was booked")
+	}
 	r.figure("reads", reads)
 	r.figure("commits", commits[true])
 	r.figure("conflicts", commits[false])

@@ -24,7 +24,8 @@ func TestDataCheckers(t *testing.T) {
 	}{
 		"agreeing reads":      {Unique(calls{account("a", "x"), account("a", "x")}), Valid},
 		"a stale index":       {Unique(calls{account("a", "x"), account("a", "y")}), Violated},
-		"adjacent bookings":   {Bookings(calls{read(Calendar{map[string]Booking{"a": {1, 2}, "b": {2, 3}}, []string{"b", "a"}})}), Valid},
+		"no booking":          {Bookings(calls{read(Calendar{})}), Inconclusive},
+		"adjacent bookings":   {Bookings(calls{read(true), read(Calendar{map[string]Booking{"a": {1, 2}, "b": {2, 3}}, []string{"b", "a"}})}), Valid},
 		"an overlap":          {Bookings(calls{read(Calendar{map[string]Booking{"a": {1, 3}, "b": {2, 3}}, []string{"b", "a"}})}), Violated},
 		"a stray reminder":    {Bookings(calls{read(Calendar{nil, []string{"a"}})}), Violated},
 		"a duplicate":         {Unique(calls{read(Accounts{5, map[string]string{"a": "x", "b": "x"}})}), Violated},
