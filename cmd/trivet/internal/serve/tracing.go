@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -82,6 +83,7 @@ func (k spanSink) Add(s httpapi.Span) {
 }
 
 // collectorTransport sends requests to the complete URL. The library would drop its credentials and query.
+// It also discards response bodies, which may quote those secrets and which the library would put in its errors.
 type collectorTransport struct{ url *url.URL }
 
 func (t collectorTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -91,7 +93,15 @@ func (t collectorTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if withURL, ok := errors.AsType[*url.Error](err); ok {
 		return nil, withURL.Err // omit the URL, which may contain secrets
 	}
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // so that the connection is reused
+	if resp.StatusCode/100 != 2 {
+		return nil, fmt.Errorf("the collector returned status %d", resp.StatusCode)
+	}
+	return &http.Response{StatusCode: resp.StatusCode, Body: http.NoBody}, nil
 }
 
 // loggingExporter logs when the collector fails and when it recovers. It returns no errors, because the library's
@@ -104,9 +114,12 @@ type loggingExporter struct {
 
 func (e *loggingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
 	err := e.SpanExporter.ExportSpans(ctx, spans)
+	if withURL, ok := errors.AsType[*url.Error](err); ok {
+		err = withURL.Err // without the library's prefixes, which speak of retries
+	}
 	switch {
 	case err != nil && !e.failing:
-		e.log.Warn("cannot export spans; dropping them", "error", fmt.Sprintf("%.500s", err)) // it includes the response body
+		e.log.Warn("cannot export spans; dropping them", "error", err)
 	case err == nil && e.failing:
 		e.log.Info("span export has recovered")
 	}

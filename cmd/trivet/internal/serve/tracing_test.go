@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -129,6 +130,37 @@ func TestCollectorOutageIsLoggedOnceWithoutSecretsOrRetries(t *testing.T) {
 	require.Equal(t, 1, strings.Count(log.String(), "cannot export spans"))
 	require.Equal(t, 1, strings.Count(log.String(), "span export has recovered"))
 	require.NotContains(t, log.String(), "secret")
+}
+
+// A proxy's error page may quote the request, including its credentials.
+func TestRejectedExportIsLoggedWithItsStatusAndWithoutItsBody(t *testing.T) {
+	for _, status := range []int{http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+		t.Run(strconv.Itoa(status), func(t *testing.T) {
+			log := logOfOneExport(t, func(w http.ResponseWriter, r *http.Request) { http.Error(w, "cannot serve "+r.RequestURI, status) })
+			require.NotContains(t, log, "secret")
+			require.Contains(t, log, "the collector returned status "+strconv.Itoa(status))
+		})
+	}
+}
+
+func TestAcceptedExportIsNotLoggedAsAnOutage(t *testing.T) {
+	for _, body := range []string{`{"partialSuccess":{"errorMessage":"a warning"}}`, `"OK"`} {
+		require.Empty(t, logOfOneExport(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			io.WriteString(w, body)
+		}), body)
+	}
+}
+
+// logOfOneExport sends a span to a collector whose URL contains a secret, and returns the member's log.
+func logOfOneExport(t *testing.T, respond http.HandlerFunc) string {
+	collector := httptest.NewServer(respond)
+	defer collector.Close()
+	var log bytes.Buffer
+	add, end := startExporter(t, collector.URL+"?key=secret", &log)
+	add(1)
+	end()
+	return log.String()
 }
 
 func TestStuckCollectorBlocksNoRequest(t *testing.T) {
