@@ -33,9 +33,12 @@ func (h *Histogram) Add(d time.Duration) {
 	h.Count, h.sum, h.Max = h.Count+1, h.sum+d, max(h.Max, d)
 }
 
-// Merge adds the samples of other.
+// Merge adds the samples of other, which is not modified.
 func (h *Histogram) Merge(other *Histogram) {
-	h.hdr().Merge(other.hdr())
+	if other.samples == nil {
+		return
+	}
+	h.hdr().Merge(other.samples)
 	h.Count, h.sum, h.Max = h.Count+other.Count, h.sum+other.sum, max(h.Max, other.Max)
 }
 

@@ -48,3 +48,10 @@ func TestHistogramQuantilesAreWithinTheErrorBound(t *testing.T) {
 	require.Zero(t, none.Quantile(0.99))
 	require.Zero(t, none.Mean())
 }
+
+// A benchmark has a histogram for each client and kind of request, and many stay empty.
+func TestMergeDoesNotAllocateBucketsForAnEmptyHistogram(t *testing.T) {
+	var all, empty Histogram
+	all.Merge(&empty)
+	require.Nil(t, empty.samples)
+}
