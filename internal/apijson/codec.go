@@ -23,8 +23,9 @@ func Marshal(doc any) []byte {
 }
 
 // Write is like Marshal, but writes the document in pieces of a few kilobytes, followed by a newline.
+// It also escapes U+2028 and U+2029, at which some readers would split the lines that the CLI prints.
 func Write(w io.Writer, doc any) error {
-	err := json.MarshalWrite(w, doc, encoding)
+	err := json.MarshalWrite(w, doc, encoding, jsontext.EscapeForJS(true))
 	if err == nil {
 		_, err = w.Write([]byte{'\n'})
 	}
