@@ -64,7 +64,6 @@ func Release(pool string, body Body) (*trivetpb.PoolRelease, *trivetpb.Problem) 
 	var doc apijson.Release
 	v := body.unmarshal(releaseBytes, &doc)
 	v.require("partitions", doc.Partitions != nil)
-	v.check(len(doc.Partitions) <= MaxPartitions, "partitions: has more than %d entries, the maximum for a pool", MaxPartitions)
 	release := &trivetpb.PoolRelease{Pool: []byte(pool)}
 	each(v, "partitions", doc.Partitions, func(r apijson.ReleasedPartition) {
 		release.Partitions = append(release.Partitions, v.uint32(".partition", apijson.Value(r.Partition), MaxPartitions-1))

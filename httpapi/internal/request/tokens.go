@@ -7,7 +7,6 @@ import (
 	"trivet/internal/access"
 	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
-	"trivet/store"
 )
 
 // tokenBytes is the maximum body size for creating a token. It allows for escaped prefixes.
@@ -26,11 +25,7 @@ func Token(body Body) (create *trivetpb.TokenCreate, needsSecret bool, _ *trivet
 	v := body.unmarshal(tokenBytes, &doc)
 	token := &trivetpb.APIToken{Name: apijson.Value(doc.Name), Admin: doc.Admin, Metrics: doc.Metrics, Join: doc.Join}
 	create = &trivetpb.TokenCreate{Token: token, Replace: doc.Replace, TtlMs: v.duration("ttl", doc.TTL, minTTL, maxTTL)}
-	each(v, "rules", doc.Rules, func(r apijson.Rule) {
-		if rule := v.rule(r); len(token.Rules) <= store.MaxAPITokenRules { // one too many is enough for the store to refuse
-			token.Rules = append(token.Rules, rule)
-		}
-	})
+	each(v, "rules", doc.Rules, func(r apijson.Rule) { token.Rules = append(token.Rules, v.rule(r)) })
 	if doc.Certificate != nil {
 		v.check(access.IsIdentity(*doc.Certificate), "certificate: must be CN=NAME, DNS=NAME or URI=URI")
 		token.Certificate, token.Hash = *doc.Certificate, access.IdentityHash(*doc.Certificate)

@@ -15,6 +15,7 @@ import (
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/apijson"
 	"trivet/internal/trivetpb"
+	"trivet/store"
 )
 
 // unmarshal decodes the body into a document of package apijson. An empty body counts as an empty document.
@@ -31,7 +32,13 @@ func (body Body) unmarshal(maxBytes int, doc any) *validator {
 	return &validator{decodingProblem(json.Unmarshal(data, doc, strictOptions))}
 }
 
-var strictOptions = json.JoinOptions(json.RejectUnknownMembers(true), json.WithUnmarshalers(json.UnmarshalFromFunc(refuseNull)))
+var strictOptions = json.JoinOptions(json.RejectUnknownMembers(true), json.WithUnmarshalers(json.JoinUnmarshalers(
+	json.UnmarshalFromFunc(refuseNull),
+	json.UnmarshalFromFunc(unmarshalBase64),
+	atMost[apijson.Rule](store.MaxAPITokenRules),
+	atMost[apijson.IndexField](64), // the store enforces a lower limit
+	atMost[apijson.ReleasedPartition](MaxPartitions),
+)))
 
 var (
 	errNull      = errors.New("is null: give it a value, or omit the field")
@@ -56,11 +63,46 @@ func refuseNull(d *jsontext.Decoder, into any) error {
 	return errors.ErrUnsupported // selects the default decoding
 }
 
+// unmarshalBase64 applies decodeBase64, because the default decoding accepts nonzero padding bits.
+func unmarshalBase64(d *jsontext.Decoder, into *[]byte) error {
+	if d.PeekKind() != '"' {
+		return errors.ErrUnsupported
+	}
+	text, err := d.ReadToken()
+	if err != nil {
+		return err
+	}
+	var ok bool
+	if *into, ok = decodeBase64(text.String()); !ok {
+		return &json.SemanticError{GoType: reflect.TypeFor[[]byte]()}
+	}
+	return nil
+}
+
+// tooManyEntries is the limit that an array exceeds.
+type tooManyEntries int64
+
+func (n tooManyEntries) Error() string { return fmt.Sprintf("has more than %d entries", int64(n)) }
+
+// atMost limits the length of arrays of T while they are decoded. The size of the body is not enough, because
+// an element of three bytes may take more than a hundred in memory.
+func atMost[T any](limit int64) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, _ *T) error {
+		if _, decoded := d.StackIndex(d.StackDepth()); decoded >= limit {
+			return tooManyEntries(limit)
+		}
+		return errors.ErrUnsupported
+	})
+}
+
 // decodingProblem describes an error of json.Unmarshal in the form of strictjson's errors, without Go's types.
 func decodingProblem(err error) *trivetpb.Problem {
 	if e, ok := errors.AsType[*json.SemanticError](err); ok {
 		if e.Err == json.ErrUnknownName {
 			return invalidAt(e.JSONPointer.Parent(), e.ByteOffset, "unknown field "+strictjson.Shown(e.JSONPointer.LastToken()))
+		}
+		if tooMany, ok := e.Err.(tooManyEntries); ok {
+			return invalidAt(e.JSONPointer.Parent(), e.ByteOffset, tooMany.Error())
 		}
 		return invalidAt(e.JSONPointer, e.ByteOffset, mismatch(e))
 	}
