@@ -79,7 +79,7 @@ func TestDocumentsQueuesAndIndexes(t *testing.T) {
 	must(0, patch.FromPatch(api.Patch{Op: "patch", Key: new(key), Add: &[]api.Increment{{Field: "/stock", Delta: -3, Min: new(int64(0))}}}))
 	must(0, enqueue.FromEnqueue(api.Enqueue{Op: "enqueue", Queue: queue, Json: document(`{"item":1}`)}))
 	txn := must(c.TxnWithResponse(ctx, &api.TxnParams{IdempotencyKey: new("go-order")}, api.Txn{
-		If:   &[]api.Compare{{Key: new(key), Target: "field", Field: new("/price"), Op: "<=", Json: document("20")}},
+		If:   &[]api.Compare{{Key: new(key), Target: new(api.CompareTarget("field")), Field: new("/price"), Op: new(api.CompareOp("<=")), Json: document("20")}},
 		Then: &[]api.TxnOp{patch, enqueue},
 	}))
 	equal(t, txn.StatusCode(), http.StatusOK, txn.Body)
