@@ -153,6 +153,8 @@ type batchRun struct {
 	writeBytes int64
 	// readBytes is the size of the results of the reads so far.
 	readBytes int
+	// checkedKeys is the number of keys that the checks of the queries have covered so far.
+	checkedKeys uint64
 	// gets serves the reads if there is no view.
 	gets batchGets
 }

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
 	"trivet/internal/trivetpb"
+	"trivet/store"
 )
 
 type checkedPage struct {
@@ -90,6 +92,25 @@ func TestQueriesInABatchSucceedAndFailIndependently(t *testing.T) {
 		{"op":"query","index":"price","query":{"equal":[1]}},
 		{"op":"query","index":"price","query":{"equal":["pen"]}}]}`, 200,
 		`[{"status":404,…{"status":200,"revision":…"items":[{"key":"items/1","json":{…"count":2,"next":"…{"status":201,…{"status":400,…"key":"items/2"…{"status":400,…"items":[]}]`)
+}
+
+// A check has a small result however many keys it covers, so the limit on a batch's data does not bound its work.
+func TestABatchChecksALimitedNumberOfKeys(t *testing.T) {
+	const documents = 1000
+	d := newDataServer(t, Config{})
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
+	for first := 0; first < documents; first += 500 {
+		var puts []string
+		for i := range 500 {
+			puts = append(puts, fmt.Sprintf(`{"op":"put","key":"items/%d","json":{"kind":"book","price":1}}`, first+i))
+		}
+		d.expect("POST /v1/txn", `{"then":[`+strings.Join(puts, ",")+`]}`, 200, "")
+	}
+	const checked = `{"op":"query","index":"price","query":{"limit":1,"count":true,"check":true}},`
+	const allowed = store.MaxCheckedKeys / documents
+	var batch struct{ Results []struct{ Status int } }
+	d.expect("POST /v1/batch", `{"ops":[`+strings.Repeat(checked, allowed+1)+`{"op":"query","index":"price","query":{"limit":1}}]}`, 200, "").loosely(t, &batch)
+	require.Equal(t, []struct{ Status int }{{200}, {413}, {200}}, batch.Results[allowed-1:])
 }
 
 func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {

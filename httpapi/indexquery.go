@@ -119,8 +119,20 @@ func (b *batchRun) writeQuery(c *call, doc *document, place int) bool {
 	if b.queries = b.queries[1:]; b.results[place] != nil || b.readBytes >= maxBatchReadBytes {
 		return false
 	}
+	// Without this limit, a batch could outlast every attempt of its client. Clients send the refused queries again.
+	if q.Check && b.checkedKeys >= store.MaxCheckedKeys {
+		b.results[place] = &trivetpb.Result{Problem: request.TooLarge(store.MaxCheckedKeys,
+			"the queries of the batch check more than %d keys together: send this one again", store.MaxCheckedKeys)}
+		return false
+	}
 	c.step()
-	p := runQuery(c, b.view, b.ops[place].Query.Index, q, func(page encode.IndexPage) { b.readBytes += doc.QueryResult(page) })
+	p := runQuery(c, b.view, b.ops[place].Query.Index, q, func(page encode.IndexPage) {
+		b.readBytes += doc.QueryResult(page)
+		b.checkedKeys += page.Check.GetUnchanged().GetCount()
+	})
+	if p.GetCode() == trivetpb.Code_TOO_LARGE { // the check has visited that many keys before it failed
+		b.checkedKeys += store.MaxCheckedKeys
+	}
 	if p != nil {
 		b.results[place] = &trivetpb.Result{Problem: p}
 	}
