@@ -80,10 +80,16 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 			_ = server.Shutdown(ctx)
 			cancel()
 		}
-		// Exit without closing the Node: the disk may hang, and a process that waits for it would look alive.
-		return fmt.Errorf("member %s took itself out of service: %w", f.id, node.Err())
+		return f.outOfService(node)
 	case err := <-served:
 		return errors.Join(err, node.Close(context.Background()))
+	}
+	if err := node.Err(); err != nil { // the signal came while the member was still logging its failure
+		if errors.Is(err, raftnode.ErrRemoved) {
+			awaitUnlessSignalled(time.After(f.shutdownDelay), f.signals)
+		}
+		<-node.Failed()
+		return f.outOfService(node)
 	}
 	cli.Notify("STOPPING=1", cli.StatusLine("stopping"))
 	stopped, delayed := make(chan struct{}), time.After(f.shutdownDelay)
@@ -104,6 +110,12 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 	}
 	f.log.Info("stopped", "node", f.id)
 	return nil
+}
+
+// outOfService returns the error with which a failed member exits. The Node stays open, because the disk may hang,
+// and a process that waits for it would look alive.
+func (f *process) outOfService(node *raftnode.Node) error {
+	return fmt.Errorf("member %s took itself out of service: %w", f.id, node.Err())
 }
 
 // stop shuts the member down gracefully. It keeps serving, though not ready, for at least delay.
