@@ -100,16 +100,18 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 	}()
 	select {
 	case <-stopped:
+		f.log.Info("stopped", "node", f.id)
+		return nil
 	case <-f.signals:
-		return fmt.Errorf("shutdown of member %s was aborted by a second signal", f.id)
+		if node.Err() == nil {
+			return fmt.Errorf("shutdown of member %s was aborted by a second signal", f.id)
+		}
 	case <-node.Failed():
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
 			awaitUnlessSignalled(delayed, f.signals)
 		}
-		return fmt.Errorf("member %s failed while it was stopping: %w", f.id, node.Err())
 	}
-	f.log.Info("stopped", "node", f.id)
-	return nil
+	return fmt.Errorf("member %s failed while it was stopping: %w", f.id, node.Err())
 }
 
 // outOfService returns the error with which a failed member exits. The Node stays open, because the disk may hang,
