@@ -92,6 +92,10 @@ func (r *search) strike() {
 	victims := []string{oneOf(r.rnd, leader, leader, op.subject, oneOf(r.rnd, r.in()...))}
 	if r.voters == 5 && r.operation != "removal" && r.rnd.Intn(2) == 0 {
 		victims = slices.Compact(append(victims, oneOf(r.rnd, r.in()...)))
+		if r.fault == "slow link" && slices.Contains(victims, leader) && !slices.Contains(victims, op.subject) && r.hasLimitedLink(op.subject) {
+			// With slow links on three of five voters, no quorum is much faster than the leader, so it would keep leading.
+			victims = victims[:1]
+		}
 	}
 	for _, id := range victims {
 		r.onMachine(id, func() {
@@ -157,6 +161,12 @@ func (r *search) shape(id string, s memnet.Shape) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rates[id] = s.Rate
+}
+
+func (r *search) hasLimitedLink(id string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rates[id] > 0
 }
 
 func (r *search) delayDisk(id string, delay func() time.Duration) {
