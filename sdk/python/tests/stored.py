@@ -21,8 +21,9 @@ from trivet.django.sessions import SessionStore  # noqa: E402 (it needs the sett
 if action == "write":
     session = SessionStore()
     session.update({"_auth_user_id": "7", "cart": ["mug"]})
+    session.set_expiry(10 * YEAR)
     session.save()
-    cache.set_many({"session": session.session_key, "count": 41, "a page/ü": {"tags": ("a", b"\xff")}}, 3600)
+    cache.set_many({"session": session.session_key, "count": 41, "a page/ü": {"tags": ("a", b"\xff")}}, 10 * YEAR.total_seconds())
 else:
     assert cache.get("a page/ü") == {"tags": ("a", b"\xff")}
     assert cache.incr("count") == 42

@@ -12,7 +12,7 @@ const get = promisify(store.get.bind(store));
 const ids = ['a-plain-session-id-of-32-letters', 'an ID/with ü'];
 
 if (action === 'write') {
-  const cookie = { originalMaxAge: year, expires: new Date(Date.now() + 100 * year) };
+  const cookie = { originalMaxAge: 10 * year, expires: new Date(Date.now() + 100 * year) };
   for (const id of ids) await promisify(store.set.bind(store))(id, { cookie, user: 'ann', cart: ['mug'] });
 } else {
   for (const id of ids) assert.deepEqual((await get(id))?.cart, ['mug'], id);
