@@ -161,7 +161,7 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 			return cli.Failf(cli.ExitUsage, "--sync, --compare and --dry-run are mutually exclusive: --compare alone shows what --sync would change")
 		case f.sync && f.ifAbsent:
 			return cli.Failf(cli.ExitUsage, "--sync overwrites and deletes keys, so it cannot be combined with --if-absent")
-		case f.sync && f.rows.skipBadRows:
+		case f.sync && f.rows.skipBadRows && f.rows.key != "":
 			return cli.Failf(cli.ExitUsage, "--sync cannot be combined with --skip-bad-rows, because it would delete the keys of the skipped rows")
 		}
 		return f.loadFile(cmd, args[0])

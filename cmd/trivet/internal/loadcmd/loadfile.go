@@ -44,6 +44,9 @@ type fileLoad struct {
 	leased       bool
 	skipBadRows  bool
 	keepRevision bool
+	// skipLeased leaves out the keys that had a lease of unknown duration. That is all that --skip-bad-rows skips in a
+	// sync, which would delete the key of any other skipped row.
+	skipLeased bool
 	// expectedRows is nil without --expect-rows.
 	expectedRows *uint64
 	// large is nil with --key, because a service could not update such a document through the HTTP API.
@@ -166,7 +169,8 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 
 func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, err error) {
 	l = &fileLoad{
-		prefix: f.prefix, overwrite: f.mergesFile(cmd), ifAbsent: f.ifAbsent, leased: f.leased, skipBadRows: f.rows.skipBadRows, keepRevision: f.keepRevision,
+		prefix: f.prefix, overwrite: f.mergesFile(cmd), ifAbsent: f.ifAbsent, leased: f.leased, keepRevision: f.keepRevision,
+		skipBadRows: f.rows.skipBadRows && !f.sync, skipLeased: f.rows.skipBadRows,
 		held: semaphore.NewWeighted(maxWaitingBytes),
 		log:  loadLog{name: path, out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 	}
@@ -242,7 +246,7 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			return bad(r.Line, r.Err)
 		case !strings.HasPrefix(string(r.Key), l.prefix):
 			l.count.outside++
-		case l.leavesOutLeased(r.Pair) && !l.skipBadRows:
+		case l.leavesOutLeased(r.Pair) && !l.skipLeased:
 			return bad(r.Line, errUnknownLease)
 		case r.ZeroTTL && !l.leased && l.ttl == 0:
 			return bad(r.Line, errZeroTTL)

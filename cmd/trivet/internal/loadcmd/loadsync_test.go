@@ -218,6 +218,20 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	require.Len(t, s.items(), 2)
 }
 
+func TestSyncCanLeaveTheLeasedKeysOfAListingAlone(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("a/leased", "0", client.WithTTL(time.Hour))
+	s.put("a/extra", "0")
+	before := s.items()
+	const listing = `{"key":"a/leased","value":"1","lease":7}` + "\n" + `{"key":"a/new","value":"1"}` + "\n"
+	const sync = "--sync --yes --prefix a/ --skip-bad-rows --expect-rows "
+	require.Contains(t, s.load(cli.ExitUsage, listing+`{"key":"a/extra","value":"0","ttl":0}`, sync+"3"), "line 3")
+	require.Equal(t, before, s.items())
+
+	require.Contains(t, s.load(cli.ExitDone, listing, sync+"2"), "wrote 1 key and deleted 1")
+	require.Equal(t, before["a/leased"], s.items()["a/leased"])
+}
+
 func TestSyncLeavesKeysAloneThatChangedAfterTheComparison(t *testing.T) {
 	s := newSyncSite(t)
 	s.load(cli.ExitDone, "a/changed,0\na/deleted,0\na/extra,0\na/gone,0\n", "")
