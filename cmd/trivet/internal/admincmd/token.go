@@ -168,10 +168,6 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, ttl s
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
 	t.Hash = new(hex.EncodeToString(hash[:]))
-	body, err := json.Marshal(t)
-	if err != nil {
-		return err
-	}
 	if err := f.Check(); err != nil {
 		return err
 	}
@@ -179,7 +175,7 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, ttl s
 	asJSON := f.JSON
 	f.JSON = false
 	var made apijson.Token
-	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
+	return postToken(cmd, f, t, &made, func(out io.Writer) error {
 		text, err := shown(secret)
 		if err != nil {
 			return err
@@ -204,14 +200,21 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, ttl s
 
 // bindToken creates a token that is bound to a certificate identity, and prints its ID.
 func bindToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken) error {
-	body, err := json.Marshal(t)
-	if err != nil {
-		return err
-	}
 	var made apijson.Token
-	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
+	return postToken(cmd, f, t, &made, func(out io.Writer) error {
 		_, err := fmt.Fprintln(out, made.ID)
 		return err
+	})
+}
+
+// postToken is changeCluster for POST /v1/tokens.
+func postToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, made *apijson.Token, text func(out io.Writer) error) error {
+	return t.Send(func(t apijson.NewToken) error {
+		body, err := json.Marshal(t)
+		if err != nil {
+			return err
+		}
+		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, made, text)
 	})
 }
 

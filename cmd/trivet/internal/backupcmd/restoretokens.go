@@ -175,7 +175,11 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 		if s.expired(t) { // the token expired during the restore
 			continue
 		}
-		_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: s.document(t), Idempotent: true})
+		err := s.document(t).Send(func(doc apijson.NewToken) error {
+			body, _ := json.Marshal(doc) // strings and booleans always encode
+			_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body, Idempotent: true})
+			return err
+		})
 		if err == nil {
 			added++
 			p.Show("added %d of %d API tokens", added, len(tokens))
@@ -196,7 +200,7 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 }
 
 // document returns the body of POST /v1/tokens that recreates a token.
-func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
+func (s *savedTokens) document(t *trivetpb.APIToken) apijson.NewToken {
 	doc := apijson.NewToken{Name: &t.Name, Admin: t.Admin, Metrics: t.Metrics, Certificate: apijson.UnlessZero(t.Certificate)}
 	if t.Certificate == "" {
 		doc.Hash = new(hex.EncodeToString(t.Hash))
@@ -212,6 +216,5 @@ func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
 			doc.Rules = append(doc.Rules, rule)
 		}
 	}
-	body, _ := json.Marshal(doc) // strings and booleans always encode
-	return body
+	return doc
 }
