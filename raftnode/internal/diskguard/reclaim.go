@@ -1,7 +1,6 @@
 package diskguard
 
 import (
-	"errors"
 	"fmt"
 	"syscall"
 	"time"
@@ -16,7 +15,7 @@ import (
 //  2. The spool of a staged backup, which may not fit in memory. It gives way to the leader's snapshot.
 //  3. The snapshot being written, without which the log cannot be compacted.
 //  4. A superseded snapshot that is still being sent to a follower.
-//  5. The previous snapshot and spare log files.
+//  5. The previous snapshot.
 
 const reclaimPoll = 10 * time.Millisecond
 
@@ -25,15 +24,10 @@ var ErrLogNeedsSpace = fmt.Errorf("the log needs the space: %w", syscall.ENOSPC)
 
 // removeOptionalFiles starts to free the space of the files that the member can do without.
 func (g *Guard) removeOptionalFiles() {
-	var err error
-	if w := g.cfg.WAL; w != nil {
-		err = w.RemoveSpares()
-	}
 	if d := g.cfg.SnapshotDir; d != nil {
-		err = errors.Join(err, d.RemovePrevious())
-	}
-	if err != nil {
-		g.cfg.Log.Warn("cannot free disk space", "error", err)
+		if err := d.RemovePrevious(); err != nil {
+			g.cfg.Log.Warn("cannot free disk space", "error", err)
+		}
 	}
 }
 

@@ -13,9 +13,7 @@ import (
 const roomySegment = 1 << 20
 
 func openRoomy(t *testing.T, dir string) *Log {
-	l := openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, roomySegment)
-	l.ReuseFiles()
-	return l
+	return openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, roomySegment)
 }
 
 // segmentSpace returns the number of segment files and their total size.
@@ -61,7 +59,7 @@ func TestTruncationReleasesPreallocatedSpace(t *testing.T) {
 	storeEven(t, l, next, next)
 	require.NoError(t, l.DeleteRange(firstEven, next-1))
 	files, _ := segmentSpace(t, dir)
-	require.Equal(t, 1, files, "trimmed files are not kept for reuse")
+	require.Equal(t, 1, files)
 }
 
 func TestSegmentWithACorruptIndexOffsetIsNotTrimmed(t *testing.T) {
