@@ -117,6 +117,17 @@ func TestPreviousSnapshotIsDeletedToFitTheLogOrANewSnapshot(t *testing.T) {
 	}
 }
 
+func TestLogContinuesInASpareFileAfterAnotherProgramFillsTheDisk(t *testing.T) {
+	longtest.Skip(t)
+	d := onSmallDisk(t)
+	d.fillSegment()
+	d.fillSegment()
+	require.NoError(t, d.takeSnapshot())
+	require.Eventually(t, func() bool { return !d.storage.WAL.Freeing() }, time.Minute, time.Millisecond)
+	d.leave(30)
+	d.fillSegment()
+}
+
 func TestPreviousAndUnfinishedSnapshotsAreKeptWhileTheDiskHasSpace(t *testing.T) {
 	d := onSmallDisk(t)
 	previous := d.begin(1)

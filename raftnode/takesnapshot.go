@@ -14,6 +14,7 @@ import (
 func (n *Node) takeSnapshot() error {
 	n.snapshotting <- struct{}{}
 	defer func() { <-n.snapshotting }()
+	n.reuseLogFiles()
 	return n.countSnapshot(n.snapshot)
 }
 
@@ -97,4 +98,16 @@ func (n *Node) snapshotBeforeStop(ctx context.Context) {
 	case <-ctx.Done():
 		n.log.Info("abandoned the snapshot before stopping", "after", time.Since(start))
 	}
+}
+
+// reuseLogFiles enables the recycling of log files, unless it is enabled already.
+func (n *Node) reuseLogFiles() {
+	if n.storage.ReuseLogFiles == nil {
+		return
+	}
+	if err := n.storage.ReuseLogFiles(); err != nil {
+		n.log.Warn("cannot enable reuse of log files; will retry at the next snapshot", "error", err)
+		return
+	}
+	n.storage.ReuseLogFiles = nil
 }

@@ -57,8 +57,9 @@ type Identity struct {
 	TLSOnly bool `json:"tls_only,omitempty"`
 }
 
-// Data directory formats. A new directory has identityFormat. Releases 0.2 to 0.9 moved to formatReusedFiles
-// before they recycled a log file, to lock out the first release, which would mistake stale batches for new ones.
+// Data directory formats. A directory starts at identityFormat, and moves to formatReusedFiles before any log
+// file is recycled. The newer format locks out the first release, which would mistake the stale batches in a
+// recycled file for new ones, and persist the mistake before it checks the feature level.
 const (
 	identityFormat    = 1
 	formatReusedFiles = 2

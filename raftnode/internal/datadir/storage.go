@@ -60,6 +60,9 @@ type Storage struct {
 	// TLSOnly mirrors Identity.TLSOnly, which SetTLSOnly sets.
 	TLSOnly    atomic.Bool
 	SetTLSOnly func() error
+	// ReuseLogFiles raises the directory's format, and makes the log recycle its segment files. It is nil once
+	// that is done, or if the log has no segments.
+	ReuseLogFiles func() error
 	// WAL and SnapshotDir are the Log and Snapshots fields with their concrete types, or nil if those have
 	// other types.
 	WAL         *wal.Log
@@ -225,6 +228,13 @@ func openStores(dir *Dir, id *Identity, fresh bool, openWAL func(string, hclog.L
 		}
 		closers = append(closers, func() { w.Close() })
 		s.Log, s.WAL = w, w
+		s.ReuseLogFiles = func() error {
+			err := change(func() { id.Format = formatReusedFiles })
+			if err == nil {
+				w.ReuseFiles()
+			}
+			return err
+		}
 	}
 	return s, nil
 }

@@ -14,7 +14,7 @@ type measurement struct {
 	free, size uint64
 	// available is the space that the member could use: the free space plus its own log, snapshots and spool.
 	available uint64
-	// log is the size of the log.
+	// log is the size of the log, without its spare files.
 	log uint64
 	// state is the uncompressed size of what a snapshot would contain. latest is the file size of the latest
 	// snapshot, and partial the bytes written so far to unfinished ones.

@@ -25,7 +25,7 @@ func TestPlanDerivesDiskStateAndSizeLimitsFromDiskUsage(t *testing.T) {
 		"empty":        {disk{size: 4240, free: 4176, log: 64}, false, Ample, sizes{1024, 1024, 0, 2024, 4240}},
 		"shared":       {disk{size: 5000, free: 240, log: 64}, false, Ample, sizes{40, 40, 0, 56, 304}},
 		"a long log":   {disk{size: 5000, free: 112, log: 192}, false, Ample, sizes{40, 28, 0, 56, 176}},
-		"optional":     {disk{size: 5000, free: 112, log: 64, optional: 128}, false, Ample, sizes{40, 28, 0, 56, 304}},
+		"spare files":  {disk{size: 5000, free: 112, log: 64, optional: 128}, false, Ample, sizes{40, 28, 0, 56, 304}},
 		"compressible": {disk{size: 1000, free: 856, log: 64, latest: 80, state: 800, sampled: 800}, false, Ample, sizes{171, 171, 80, 1124, 920}},
 		"growing":      {disk{size: 1000, free: 856, log: 64, latest: 80, state: 880, sampled: 800}, false, Ample, sizes{129, 129, 160, 1124, 920}},
 		"just enough":  {disk{size: 1000, free: 170, log: 256, latest: 80, state: 80, sampled: 80}, false, Ample, sizes{48, 42, 80, 157, 234}},

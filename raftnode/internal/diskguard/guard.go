@@ -145,6 +145,9 @@ func (g *Guard) keepBudget() {
 			log, snapshots := g.usage()
 			available[samples%len(available)] = m.free + log + snapshots + g.spooledBytes()
 			m.available, m.log = slices.Max(available[:]), log
+			if w := g.cfg.WAL; w != nil {
+				m.log = minus(log, w.SpareBytes())
+			}
 			samples++
 		}
 		g.update(m)

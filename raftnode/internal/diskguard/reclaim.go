@@ -1,6 +1,7 @@
 package diskguard
 
 import (
+	"errors"
 	"fmt"
 	"syscall"
 	"time"
@@ -15,7 +16,7 @@ import (
 //  2. The spool of a staged backup, which may not fit in memory. It gives way to the leader's snapshot.
 //  3. The snapshot being written, without which the log cannot be compacted.
 //  4. A superseded snapshot that is still being sent to a follower.
-//  5. The previous snapshot.
+//  5. The previous snapshot and spare log files.
 
 const reclaimPoll = 10 * time.Millisecond
 
@@ -24,10 +25,15 @@ var ErrLogNeedsSpace = fmt.Errorf("the log needs the space: %w", syscall.ENOSPC)
 
 // removeOptionalFiles starts to free the space of the files that the member can do without.
 func (g *Guard) removeOptionalFiles() {
+	var err error
+	if w := g.cfg.WAL; w != nil {
+		err = w.RemoveSpares()
+	}
 	if d := g.cfg.SnapshotDir; d != nil {
-		if err := d.RemovePrevious(); err != nil {
-			g.cfg.Log.Warn("cannot free disk space", "error", err)
-		}
+		err = errors.Join(err, d.RemovePrevious())
+	}
+	if err != nil {
+		g.cfg.Log.Warn("cannot free disk space", "error", err)
 	}
 }
 

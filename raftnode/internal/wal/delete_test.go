@@ -49,6 +49,7 @@ func TestLogBehavesLikeMemdisk(t *testing.T) {
 		default:
 			require.NoError(t, l.Close())
 			l = openSmallWAL(t, dir, &metadb.BoltMetaDB{})
+			l.ReuseFiles()
 		}
 		require.Equal(t, termsOf(t, model, highest+1), termsOf(t, l, highest+1), "step %d", step)
 	}

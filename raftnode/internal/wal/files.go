@@ -27,7 +27,8 @@ import (
 // slower, and all others are faster. Large batches write no zeros, which would cost more than the journal. A
 // copy-on-write file system gains nothing, and only pays for the zeros.
 //
-// Where supported, one direct write replaces the write and the sync (directio.go).
+// Where supported, one direct write replaces the write and the sync (directio.go). A recycled file needs no
+// zeros (reuse.go).
 type segmentFiles struct {
 	types.VFS
 	// syncData is fdatasync, except in tests.
@@ -38,6 +39,8 @@ type segmentFiles struct {
 	// opened for direct I/O. Either may be nil.
 	onFallback func(error)
 	onDirect   func()
+	// spares holds the files that are recycled before a new file is created. It may be nil.
+	spares *spareFiles
 }
 
 // segmentFile is an *os.File, or raft-wal's wrapper of one.
@@ -61,10 +64,22 @@ const (
 var zeroesAhead [zeroStep]byte
 
 func (v segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := v.VFS.Create(dir, name, size)
+	reused, err := v.spares.take(name)
+	if err != nil {
+		return nil, err
+	}
+	var f types.WritableFile
+	if reused {
+		f, err = v.VFS.OpenWriter(dir, name)
+	} else {
+		f, err = v.VFS.Create(dir, name, size)
+	}
 	p, err := v.open(dir, name, f, err)
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
+	}
+	if p.size > int64(size) { // only a recycled, full segment exceeds its nominal size, so every block has been written
+		p.written = p.size
 	}
 	return p, nil
 }

@@ -41,6 +41,7 @@ type Log struct {
 	files     types.VFS
 	segments  *segmentList
 	removed   *disk.Shrinker
+	spares    *spareFiles
 	allocator *allocator
 	encoder   *batchEncoder
 	begun     *begunSegment
@@ -208,15 +209,16 @@ func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int, begun *begunSegment) (l *Log, err error) {
 	begun.path = filepath.Join(dir, "wal-meta.db")
 	defer disk.RecoverCorruption(begun.path, &err)
-	r, encoder, marks, allocator := &rotation{}, &batchEncoder{}, &batchMarks{}, &allocator{}
+	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
+	spares, allocator := newSpareFiles(dir, marks, int64(segmentBytes)), &allocator{}
 	if own, ok := files.(segmentFiles); ok { // tests also use raft-wal's own VFS
 		allocator.VFS = own.VFS
-		own.VFS = allocator
+		own.VFS, own.spares = allocator, spares
 		files = own
 	}
 	files = markedFiles{files, marks}
 	removed := &disk.Shrinker{}
-	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, begun, encoder, removed}
+	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, begun, encoder, removed, spares}
 	segments := &segmentList{}
 	allocator.release = func() bool { return filer.releaseUnlisted(segments.now()) }
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
@@ -225,7 +227,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 		meta.Close()
 		return nil, err
 	}
-	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, allocator: allocator, encoder: encoder, begun: begun}
+	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, allocator: allocator, encoder: encoder, begun: begun}
 	l.trimSealed()
 	l.reserveTail(reserve)
 	return l, nil
@@ -241,11 +243,15 @@ type filer struct {
 	begun    *begunSegment
 	encoder  *batchEncoder
 	removed  *disk.Shrinker
+	spares   *spareFiles
 }
 
-// Delete removes a segment's file. raft-wal blocks writes meanwhile.
+// Delete removes or recycles a segment's file. raft-wal blocks writes meanwhile.
 func (f filer) Delete(baseIndex, id uint64) error {
 	name := walsegment.FileName(types.SegmentInfo{BaseIndex: baseIndex, ID: id})
+	if f.spares.keep(name) {
+		return nil
+	}
 	file, openErr := disk.OpenToRemove(filepath.Join(f.dir, name))
 	err := f.SegmentFiler.Delete(baseIndex, id)
 	switch {

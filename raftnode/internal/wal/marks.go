@@ -24,10 +24,10 @@ import (
 type batchMarks struct {
 	secret [16]byte
 	from   uint64 // ID of the first segment in which all batches are marked
-	// required is the ID of the first segment that may be in a recycled file, or math.MaxUint64. Releases 0.2 to
-	// 0.9 wrote segments over the files of deleted ones, so stale batches can follow the last. From this segment
-	// on, a batch is valid only with its mark.
+	// required is the ID of the first segment that may be in a recycled file (reuse.go), or math.MaxUint64.
+	// From there on, a batch is valid only with its mark.
 	required uint64
+	meta     types.MetaStore
 }
 
 // Keys in wal-meta.db. keyBatchSecret holds batchMarks.secret and from, and keyMarksRequired holds required.
@@ -51,11 +51,23 @@ func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
 		}
 	}
 	m.from = binary.BigEndian.Uint64(b[copy(m.secret[:], b):])
-	m.required = math.MaxUint64
+	m.meta, m.required = meta, math.MaxUint64
 	if b, err = meta.GetStable(keyMarksRequired); len(b) == 8 {
 		m.required = binary.BigEndian.Uint64(b)
 	}
 	return err
+}
+
+// requireFrom durably records that marks are required from a segment on, unless they already are.
+func (m *batchMarks) requireFrom(segment uint64) error {
+	if segment >= m.required {
+		return nil
+	}
+	if err := m.meta.SetStable(keyMarksRequired, binary.BigEndian.AppendUint64(nil, segment)); err != nil {
+		return err
+	}
+	m.required = segment
+	return nil
 }
 
 // segmentMarks computes the marks of one segment. It holds the secret and the segment's ID.

@@ -69,7 +69,7 @@ func (a *allocator) create(dir, name string, size uint64) (types.WritableFile, e
 //
 // To delete a whole log, raft-wal commits the new list, creates a segment, and only then deletes the old ones.
 // Removing them earlier is safe: nothing reads them meanwhile (Log.closing), and the next Open would delete
-// them too.
+// them too. No spare file is affected, because a new file is allocated only when no spare is left.
 func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
 	files, _ := f.List() // if listing fails, nothing is released
 	for _, s := range listed {
@@ -131,6 +131,13 @@ func (l *Log) probeSpace(reserve func(segmentFile, int64) error, size int64) err
 
 // reserveMargin is the disk space that reserveTail leaves for wal-meta.db and the stable store.
 const reserveMargin = 1 << 20
+
+// SpareBytes returns the nominal size of the spare files.
+func (l *Log) SpareBytes() uint64 {
+	l.spares.mu.Lock()
+	defer l.spares.mu.Unlock()
+	return uint64(len(l.spares.names)) * uint64(l.spares.segmentBytes)
+}
 
 // Freeing reports whether removed segments are still returning their space.
 func (l *Log) Freeing() bool { return l.removed.Busy() }

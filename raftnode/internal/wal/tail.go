@@ -29,7 +29,7 @@ import (
 //     sync failed, after which the kernel marks the pages clean (Rebello et al., "Can Applications Recover
 //     from fsync Failures?", 2020). raft will acknowledge those entries, so the last batch is rewritten and
 //     synced. Earlier batches are durable, because nothing is appended after a failed sync (raftstore/log.go).
-//   - Stale batches in a file that an earlier release recycled (batchMarks.required). They lack this segment's marks.
+//   - Stale batches in a recycled file (reuse.go). They lack this segment's marks.
 //   - Corruption. Each batch is synced before the next begins, so only the last can be torn. An invalid
 //     batch that is followed by a valid one is therefore corrupt, and the member refuses to start rather
 //     than lose acknowledged entries. The later batch is recognized by its mark (marks.go), which stored

@@ -13,7 +13,9 @@ import (
 const roomySegment = 1 << 20
 
 func openRoomy(t *testing.T, dir string) *Log {
-	return openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, roomySegment)
+	l := openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, roomySegment)
+	l.ReuseFiles()
+	return l
 }
 
 // segmentSpace returns the number of segment files and their total size.
@@ -59,7 +61,7 @@ func TestTruncationReleasesPreallocatedSpace(t *testing.T) {
 	storeEven(t, l, next, next)
 	require.NoError(t, l.DeleteRange(firstEven, next-1))
 	files, _ := segmentSpace(t, dir)
-	require.Equal(t, 1, files)
+	require.Equal(t, 1, files, "trimmed files are not kept for reuse")
 }
 
 func TestSegmentWithACorruptIndexOffsetIsNotTrimmed(t *testing.T) {

@@ -79,8 +79,10 @@ func (s *side) start(ctx context.Context, members systems.Trivet, clients system
 		return err
 	}
 	s.cleanups = append(s.cleanups, s.cluster.Close)
-	if err := s.cluster.Load(ctx, w.keys, cmp.Or(w.firstBytes, w.valueBytes)); err != nil {
-		return err
+	for range 1 + w.reloads {
+		if err := s.cluster.Load(ctx, w.keys, cmp.Or(w.firstBytes, w.valueBytes)); err != nil {
+			return err
+		}
 	}
 	s.next, err = w.requests(ctx, s, clients)
 	return err

@@ -38,6 +38,7 @@ func optimizations(unoptimized string) []optimization {
 		{name: "server-fast-path", loads: "pool http", members: systems.Trivet{Flags: []string{"--http-fast-path=false"}}},
 		{name: "write-behind", loads: "serial", members: patch("no-write-behind")},
 		{name: "zeros", loads: "serial buffered", members: patch("off-zeros")},
+		{name: "reuse", loads: "blobs recycled", members: patch("off-reuse")},
 		{name: "io-uring", loads: "pool serial blobs", members: systems.Trivet{Flags: []string{"--direct-io=false"}}},
 		{name: "gradual-removal", loads: "blobs", members: patch("off-gradual-removal")},
 		{name: "decoder", loads: "batches txns", members: patch("off-decoder")},

@@ -16,7 +16,9 @@ import (
 type workload struct {
 	keys, valueBytes int
 	// firstBytes, if not zero, is the size of the values before the load.
-	firstBytes      int
+	firstBytes int
+	// reloads is how often the keys are written again before the load.
+	reloads         int
 	clients         int
 	netHTTP, secure bool
 	// The load is an open loop at rate, or else a closed loop of callers.
@@ -43,6 +45,7 @@ var workloads = map[string]workload{
 	"serial":   {keys: 10_000, valueBytes: 256, clients: 1, callers: 1, puts: 1},
 	"buffered": {keys: 10_000, valueBytes: 256, clients: 1, callers: 1, puts: 1, flags: []string{"--direct-io=false"}},
 	"blobs":    {keys: 1000, valueBytes: 24 << 10, clients: 1, callers: 16, puts: 1, flags: []string{"--snapshot-bytes=64MiB"}, stretch: 2},
+	"recycled": {keys: 500, valueBytes: 16 << 10, reloads: 32, clients: 1, callers: 1, puts: 1, flags: []string{"--snapshot-bytes=64MiB", "--history-bytes=1MiB"}},
 	"shrink":   {keys: 300_000, firstBytes: 400, valueBytes: 64, clients: 1, callers: 4, txn: 500, flags: []string{"--history-bytes=1MiB"}, rest: 25},
 	"idle":     {keys: 200_000, valueBytes: 256, clients: 1, callers: 256, puts: 1, flags: []string{"--history-bytes=1MiB"}, rest: 25},
 	"lookups":  {keys: 1_000_000, valueBytes: 16, clients: 1, callers: 256},
