@@ -349,10 +349,11 @@ func TestOutageCancelsAJobHandlerButKeepsItsGroupBlocked(t *testing.T) {
 		runs := make(chan string, 9)
 		for range 2 {
 			defer startWork(t, open(t, cluster.Config()).Queue("q"), func(ctx context.Context, job *client.Job) error {
-				defer handlers.enter()()
+				leave := handlers.enter()
 				if string(job.Value()) == "slow" {
 					time.Sleep(30 * time.Second)
 				}
+				leave() // Done releases the group, so the other worker may start before it returns
 				runs <- fmt.Sprint(string(job.Value()), " ", context.Cause(ctx) == client.ErrJobLost, " ", errors.Is(job.Err(), client.ErrJobLost))
 				return job.Done(ctx)
 			}, client.Visibility(3*time.Second))()
