@@ -23,7 +23,9 @@ if action == "write":
     session.update({"_auth_user_id": "7", "cart": ["mug"]})
     session.set_expiry(10 * YEAR)
     session.save()
-    cache.set_many({"session": session.session_key, "count": 41, "a page/ü": {"tags": ("a", b"\xff")}}, 10 * YEAR.total_seconds())
+    cache.set_many(
+        {"session": session.session_key, "count": 41, "a page/ü": {"tags": ("a", b"\xff")}}, 10 * YEAR.total_seconds()
+    )
 else:
     assert cache.get("a page/ü") == {"tags": ("a", b"\xff")}
     assert cache.incr("count") == 42
