@@ -12,10 +12,6 @@ DURATION   ?= 8h
 PREFIX     ?= /usr/local
 PROTO_OUT  := .
 
-# Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
-PGO ?= off
-bench-pool bench-shop pgo: PGO = cmd/trivet/release.pgo
-
 # Debug information takes much of the compiler's time, and stack traces and profiles do not need it. GOFLAGS also reaches
 # the builds in tests and scripts, so that all share one cache. Releases record their flags, and keep the caller's.
 CALLER_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null)
@@ -83,7 +79,7 @@ help: ## list the targets
 
 .PHONY: trivet
 trivet: ## build bin/trivet
-	$(GO) build $(TOOLEXEC) -pgo=$(PGO) -o $(BIN)/trivet ./cmd/trivet
+	$(GO) build $(TOOLEXEC) -o $(BIN)/trivet ./cmd/trivet
 
 .PHONY: kubectl-trivet
 kubectl-trivet: ## build the kubectl plugin, bin/kubectl-trivet
@@ -293,10 +289,6 @@ generate-check: ## check that the protobuf code is current, without changing it;
 .PHONY: manifests
 manifests: ## render deploy/kubernetes from the Helm chart
 	tools/scripts/manifests
-
-.PHONY: pgo
-pgo: ## record a new CPU profile for profile-guided optimization, in cmd/trivet/release.pgo
-	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
 
 .PHONY: screenshots
 screenshots: trivet ## regenerate the README screenshots; takes ten minutes

@@ -97,7 +97,7 @@ func checkImport(pkg, imported string) error {
 }
 
 func TestImportsFollowTheLayerRules(t *testing.T) {
-	out, err := exec.Command("go", "list", "-pgo=off", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "trivet/...").Output()
+	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "trivet/...").Output()
 	require.NoError(t, err)
 	seen := map[string]bool{}
 	for line := range strings.Lines(string(out)) {

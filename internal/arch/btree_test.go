@@ -17,7 +17,7 @@ var definesHeight = regexp.MustCompile(`(?m) T github.com/tidwall/btree\..*\.Hei
 // See store/sorted.go. Nothing calls a B-tree's Height, so a package defines that method only if the compiler
 // has generated all methods of an instantiation.
 func TestBTreesAreCompiledOnlyInStore(t *testing.T) {
-	out, err := exec.Command("go", "list", "-pgo=off", "-export", "-deps", "-f", `{{if and .Module .Module.Main}}{{.ImportPath}} {{.Export}}{{end}}`,
+	out, err := exec.Command("go", "list", "-export", "-deps", "-f", `{{if and .Module .Module.Main}}{{.ImportPath}} {{.Export}}{{end}}`,
 		"trivet/cmd/trivet/internal/...", "trivet/trivettest").Output()
 	require.NoError(t, err)
 	var compiledIn []string

@@ -27,11 +27,11 @@ type optimization struct {
 	clients systems.Options
 }
 
-func optimizations(unoptimized string) []optimization {
+func optimizations() []optimization {
 	env := func(setting string) systems.Trivet { return systems.Trivet{Env: []string{setting}} }
 	// Those without a switch are disabled by tools/mutants/patches.
 	patch := func(name string) systems.Trivet { return env("TRIVET_MUTANT=" + name) }
-	all := []optimization{
+	return []optimization{
 		{name: "noise", loads: "pool serial"},
 		{name: "batching", loads: "batches", clients: systems.Options{NetHTTP: true}},
 		{name: "client-transport", loads: "pool serial", clients: systems.Options{NoFastPath: true}},
@@ -49,10 +49,6 @@ func optimizations(unoptimized string) []optimization {
 		{name: "gogc", loads: "batches idle", members: env("GOGC=100")},
 		{name: "defragmentation", loads: "shrink", members: patch("off-defragmentation")},
 	}
-	if unoptimized != "" {
-		all = append(all, optimization{name: "pgo", loads: "pool batches", members: systems.Trivet{Binary: unoptimized}})
-	}
-	return all
 }
 
 func main() {
@@ -68,7 +64,6 @@ func run(ctx context.Context, args []string) error {
 	var c comparison
 	set := flag.NewFlagSet("bench-optimizations", flag.ContinueOnError)
 	set.StringVar(&c.binary, "trivet", "../../bin/trivet-mutants", "`path` of a trivet binary that was built with tools/mutants")
-	withoutPGO := set.String("without-pgo", "", "`path` of a binary without profile-guided optimization, to compare as \"pgo\"")
 	only := set.String("loads", "", "comma-separated `names` (default: by optimization)")
 	set.IntVar(&c.turns, "turns", 7, "turns of each cluster under each load")
 	set.DurationVar(&c.turn, "turn", 400*time.Millisecond, "measured time of a turn")
@@ -78,7 +73,7 @@ func run(ctx context.Context, args []string) error {
 	if c.turns <= 0 || c.turn <= 0 {
 		return errors.New("-turns and -turn must be positive")
 	}
-	chosen := optimizations(*withoutPGO)
+	chosen := optimizations()
 	if set.NArg() > 0 {
 		all := chosen
 		chosen = nil
