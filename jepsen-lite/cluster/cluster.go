@@ -222,7 +222,7 @@ func (c *Cluster) placeOnLoopback(ids []string) (err error) {
 }
 
 // placeInNamespaces gives each member a network and a disk of its own. Every
-// second one keeps its log in bolt.
+// second one keeps its log in bolt, unless Config.Args chooses the log store.
 func (c *Cluster) placeInNamespaces(ids []string) (err error) {
 	if c.root, err = openRoot(ids, c.cfg.Dir, c.cfg.Volumes); err != nil {
 		return err
@@ -237,7 +237,7 @@ func (c *Cluster) placeInNamespaces(ids []string) (err error) {
 		if c.cfg.EtcdPort != "" {
 			m.Args = slices.Insert(m.Args, 0, "--etcd", fmt.Sprintf("%v:%s", c.root.addr[id], c.cfg.EtcdPort))
 		}
-		if i%2 == 1 && !c.cfg.Volumes {
+		if i%2 == 1 && !c.cfg.Volumes && !slices.Contains(m.Args, "--log-store") {
 			m.Args = slices.Insert(m.Args, 0, "--log-store", "boltdb")
 		}
 		c.members = append(c.members, m)
