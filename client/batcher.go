@@ -136,7 +136,7 @@ func (br *batcher) submit(a *call) *Error {
 		return a.overloaded(fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes))
 	}
 	deadline, noDeadline := a.deadline, a.noDeadline // read now: once the call is queued, other goroutines may change it
-	br.queue = append(br.queue, a)
+	br.queue, a.queued = append(br.queue, a), true
 	br.waiting++
 	br.bytes += len(a.wire)
 	if br.expected > 0 {
@@ -181,7 +181,7 @@ func (br *batcher) expect(calls int) {
 func (br *batcher) removeCanceled(a *call) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
-	if !slices.Contains(br.queue, a) {
+	if !a.queued {
 		return // a sender has already moved it to a batch
 	}
 	br.uncount(a)
@@ -261,7 +261,7 @@ func (br *batcher) take(completed *batch) *batch {
 		br.waiting--
 		br.bytes -= len(a.wire)
 		size += len(a.wire) + maxOpOverhead
-		b.calls = append(b.calls, a)
+		b.calls, a.queued = append(b.calls, a), false
 		if a.deadline.After(b.deadline) {
 			b.deadline = a.deadline
 		}

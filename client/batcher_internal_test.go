@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -205,6 +206,41 @@ func TestCanceledCallIsSubtractedFromTheQueueCountOnce(t *testing.T) {
 		check()
 		require.Empty(t, c.batchers.reads.queue)
 	})
+}
+
+// In an overload, calls expire as fast as they are served, each under the batcher's lock. The time per call must
+// therefore not grow with the queue.
+func BenchmarkExpiryInAQueue(b *testing.B) {
+	for _, length := range []int{600, 60_000} {
+		b.Run(strconv.Itoa(length), func(b *testing.B) {
+			br := newBatcher(&Client{}, true, freshness{})
+			br.senders = batchesPerNode // so that no call is sent
+			calls := make([]*call, length)
+			for i := 0; b.Loop(); i = (i + 1) % length {
+				if oldest := calls[i]; oldest != nil {
+					oldest.state.Store(withdrawn)
+					br.removeCanceled(oldest)
+				}
+				calls[i] = &call{wire: []byte{0}}
+				require.Nil(b, br.submit(calls[i]))
+			}
+		})
+	}
+}
+
+// A call that is canceled after it has left the queue, but before it is sent, is no longer counted as waiting.
+func TestCallCanceledInItsBatchLeavesTheQueueCountAlone(t *testing.T) {
+	br := newBatcher(&Client{}, true, freshness{})
+	br.senders = batchesPerNode // so that the test is the only sender
+	taken := &call{wire: []byte{0}}
+	require.Nil(t, br.submit(taken))
+	br.senders = 1
+	require.Len(t, br.take(nil).calls, 1)
+
+	taken.state.Store(withdrawn)
+	br.removeCanceled(taken)
+	require.Zero(t, br.waiting)
+	require.NotNil(t, taken.wire, "the sender may still read it")
 }
 
 // A closed client must queue no call. Otherwise callers that retry after each error would keep a sender busy,

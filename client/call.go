@@ -33,6 +33,9 @@ type call struct {
 	// traceparent is the Traceparent header from Config.Traceparent, or empty.
 	traceparent string
 
+	// queued is set from submit until a sender moves the call to a batch. The batcher's mu guards it.
+	queued bool
+
 	state atomic.Uint32
 	// unsending is held while state reverts from sent to notSent, and while cancel creates the ticket of a sent
 	// call. This ensures that the ticket has the seq with which the call was sent.
