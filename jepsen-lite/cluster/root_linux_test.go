@@ -70,3 +70,15 @@ func TestRefuseOnTheSwitch(t *testing.T) {
 	require.NoError(t, r.wire.Refuse("n1", false))
 	say(connect("n2", "n1"))
 }
+
+// A member refuses to start with a repeated flag.
+func TestChosenLogStoreIsGivenOnce(t *testing.T) {
+	c := &Cluster{cfg: Config{Dir: t.TempDir(), Root: true, Args: []string{"--log-store", "wal"}}}
+	if err := c.placeInNamespaces([]string{"n1", "n2"}); err != nil {
+		t.Skip(err)
+	}
+	defer c.root.close(false)
+	for _, m := range c.members {
+		require.Equal(t, []string{"--insecure", "--log-store", "wal"}, m.Args, m.ID)
+	}
+}
