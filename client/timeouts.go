@@ -9,6 +9,10 @@ import (
 // This file enforces Config.Timeout for batched calls whose context has no deadline. All such calls share one
 // timer.
 
+// sweepPause is the least time between a sweep and the one that it schedules. A sweep holds a batcher's lock while
+// it scans the whole queue, so without a pause, the calls that expire in an overload would keep batches from being sent.
+const sweepPause = 10 * time.Millisecond
+
 // expire cancels the calls that have exceeded Config.Timeout, and returns the earliest remaining deadline. It
 // holds mu throughout. A call leaves its batch under mu before it is recycled, so no call found here has been
 // reused.
@@ -45,14 +49,21 @@ func (br *batcher) expire(now time.Time) (next time.Time) {
 type timeouts struct {
 	mu    sync.Mutex
 	timer *time.Timer // nil if no sweep is scheduled
+	due   time.Time
 }
 
-// schedule schedules a sweep at the deadline, unless one is already scheduled. That sweep schedules the next.
+// schedule schedules a sweep at the deadline, unless one is already due by then. That sweep schedules the next.
 func (t *timeouts) schedule(c *Client, deadline time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.timer == nil && c.ctx.Err() == nil {
-		t.timer = time.AfterFunc(time.Until(deadline), func() { _ = c.background(c.sweepTimeouts) })
+	if t.timer != nil {
+		if !t.due.After(deadline) {
+			return
+		}
+		t.timer.Stop()
+	}
+	if c.ctx.Err() == nil {
+		t.timer, t.due = time.AfterFunc(time.Until(deadline), func() { _ = c.background(c.sweepTimeouts) }), deadline
 	}
 }
 
@@ -78,6 +89,6 @@ func (c *Client) sweepTimeouts() {
 		}
 	}
 	if !next.IsZero() {
-		c.timeouts.schedule(c, next)
+		c.timeouts.schedule(c, time.Now().Add(max(time.Until(next), sweepPause)))
 	}
 }
