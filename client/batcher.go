@@ -76,6 +76,8 @@ type batcher struct {
 	// ends that wait. See expect.
 	expected    int
 	expectTimer *time.Timer
+	// evicted is set once the client has forgotten this batcher, so that sweepTimeouts no longer visits it.
+	evicted bool
 }
 
 func newBatcher(c *Client, write bool, fresh freshness) *batcher {
@@ -148,8 +150,11 @@ func (br *batcher) submit(a *call) *Error {
 	if start {
 		br.senders++
 	}
+	evicted := br.evicted
 	br.mu.Unlock()
-	if noDeadline {
+	if noDeadline && evicted {
+		time.AfterFunc(time.Until(deadline), func() { br.expire(time.Now()) })
+	} else if noDeadline {
 		br.c.timeouts.schedule(br.c, deadline)
 	}
 	if start {
@@ -337,11 +342,10 @@ func (c *Client) readBatcher(fresh freshness) *batcher {
 			// calls will not share its request.
 			for f, idle := range c.batchers.weak {
 				idle.mu.Lock()
-				unused := idle.senders == 0
-				idle.mu.Unlock()
-				if unused {
+				if idle.evicted = idle.senders == 0; idle.evicted {
 					delete(c.batchers.weak, f)
 				}
+				idle.mu.Unlock()
 			}
 		}
 		br = newBatcher(c, false, fresh)

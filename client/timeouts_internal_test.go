@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,5 +57,30 @@ func TestANewCallDoesNotPostponeTheTimeoutOfAnOlderOne(t *testing.T) {
 		require.Nil(t, br.submit(older))
 		<-older.ready
 		require.Equal(t, older.deadline, time.Now())
+	})
+}
+
+// A batcher can be evicted between readBatcher and submit. Config.Timeout must still apply to its calls.
+func TestACallInAnEvictedBatcherTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := openWithLatency(t, 1, func(*http.Request, int) time.Duration { return time.Hour })
+		br := c.readBatcher(freshness{class: anyState})
+		for i := range maxWeakBatchers {
+			c.readBatcher(freshness{class: boundedBy, staleness: time.Duration(i+1) * time.Second})
+		}
+		get := func(ctx context.Context) *Error {
+			a := c.newCall(getCall, false)
+			a.wire = []byte{0x0a, 0}
+			return br.do(ctx, a)
+		}
+		long, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		for range batchesPerNode { // occupy every sender
+			go get(long)
+			synctest.Wait()
+		}
+		began := time.Now()
+		require.NotNil(t, get(t.Context()))
+		require.Equal(t, c.cfg.Timeout, time.Since(began))
 	})
 }
