@@ -29,7 +29,8 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 	data := g.node.Store()
 	// Catch up first, because this member may not have applied an acknowledged job yet. Also do so before
 	// waiting on a Store that is Loading, which would wake no worker for that job.
-	if !data.CanReceive(receive) || data.Loading() && waiting.Err() == nil {
+	catchUp := !data.CanReceive(receive) || data.Loading() && waiting.Err() == nil
+	if catchUp {
 		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
 			return nil, g.Problem(err, false)
 		}
@@ -45,7 +46,7 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 			} else if err != nil {
 				break
 			}
-		} else if !data.CanReceive(receive) {
+		} else if catchUp && !data.CanReceive(receive) { // a store that is behind cannot rule out a job
 			break
 		}
 		if ctx.Err() != nil { // the worker has left, so the job goes to the next one
