@@ -1,6 +1,6 @@
 module trivet/etcdsuites
 
-go 1.26.0
+go 1.27.0
 
 require (
 	go.etcd.io/etcd/api/v3 v3.7.3

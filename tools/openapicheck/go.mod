@@ -1,6 +1,6 @@
 module trivet/tools/openapicheck
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen
 
