@@ -101,8 +101,7 @@ func TestRetriedCallDoesNotDelayOtherCalls(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotFound)
 			waited <- time.Since(came)
 		})
-		time.Sleep(550 * time.Microsecond) // the large batch completes, and one of its calls waits to be retried
-		synctest.Wait()
+		synctest.Sleep(550 * time.Microsecond) // the large batch completes, and one of its calls waits to be retried
 		require.EqualValues(t, 2, refused.Load())
 		require.Less(t, <-waited, 550*time.Microsecond)
 		at := time.Now()

@@ -199,7 +199,7 @@ func TestListReadsAllPagesAtOneRevision(t *testing.T) {
 // item changes no other.
 func TestListedItemsCanBeRetainedAndModifiedByTheCaller(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
-	for at := 0; at < 4; at++ {
+	for at := range 4 {
 		txn := c.Txn()
 		for i := range 100 {
 			txn.Then(client.OpPut(fmt.Sprintf("kept/%d/%03d", at, i), bytes.Repeat([]byte{byte('a' + at)}, 300)))

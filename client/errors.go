@@ -320,12 +320,7 @@ func (e *Error) Is(target error) bool {
 	if target == ErrUnknown {
 		return e.Outcome == Unknown
 	}
-	for _, s := range sentinels[e.Code] {
-		if s == target {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(sentinels[e.Code], target)
 }
 
 // Unwrap returns the underlying errors.

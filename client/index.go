@@ -227,7 +227,7 @@ func isIndex(j *apijson.Index) bool { return j.State != "" }
 func indexInfoOf(j apijson.Index) IndexInfo {
 	strict := apijson.Value(j.Strict)
 	info := IndexInfo{
-		Name: j.Name, IndexSpec: IndexSpec{Prefix: apijson.Join(j.Prefix, j.Prefix64), Unique: j.Unique, Strict: strict, Lenient: !strict && !j.Unique},
+		Name: j.Name, Prefix: apijson.Join(j.Prefix, j.Prefix64), Unique: j.Unique, Strict: strict, Lenient: !strict && !j.Unique,
 		State: IndexState(j.State), Failure: apijson.Value(j.Error), Scanned: apijson.Value(j.Scanned),
 		Entries: j.Entries, Documents: j.Documents, Skipped: j.Skipped, Bytes: j.Bytes, Total: j.Total,
 	}

@@ -206,7 +206,7 @@ func isLease(j *apijson.Lease) bool { return j.ID != 0 && j.TTL > 0 }
 
 func leaseInfoOf(j apijson.LeaseInfo) LeaseInfo {
 	return LeaseInfo{
-		Lease: Lease{ID: j.ID, TTL: time.Duration(j.TTL)}, Remaining: time.Duration(apijson.Value(j.Remaining)), ExpiresAt: j.ExpiresAt,
+		ID: j.ID, TTL: time.Duration(j.TTL), Remaining: time.Duration(apijson.Value(j.Remaining)), ExpiresAt: j.ExpiresAt,
 		KeyCount: j.KeyCount, Lock: apijson.Join(j.Lock, j.Lock64), Pool: j.Pool,
 	}
 }

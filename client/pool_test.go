@@ -51,9 +51,8 @@ func TestPoolIsCreatedUpdatedAndDescribed(t *testing.T) {
 	_, err := pool.Describe(ctx)
 	requireError(t, err, client.NotApplied, client.ErrPoolNotFound)
 
-	want := client.PoolInfo{Name: "b", PoolSettings: client.PoolSettings{
-		Partitions: 256, TTL: 10 * time.Second, Moves: 16, Settle: time.Second, Handover: 10 * time.Second,
-	}}
+	want := client.PoolInfo{Name: "b",
+		Partitions: 256, TTL: 10 * time.Second, Moves: 16, Settle: time.Second, Handover: 10 * time.Second}
 	got, err := pool.Create(ctx, client.PoolSettings{})
 	require.NoError(t, err)
 	require.Equal(t, want, got)

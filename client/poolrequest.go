@@ -53,11 +53,9 @@ func checkPoolName(op, name string) *Error {
 
 func poolInfoOf(j apijson.Pool) PoolInfo {
 	return PoolInfo{
-		Name: j.Name,
-		PoolSettings: PoolSettings{
-			Partitions: j.Partitions, TTL: time.Duration(j.TTL), Moves: j.Moves,
-			Settle: time.Duration(j.Settle), Handover: time.Duration(j.Handover),
-		},
+		Name:       j.Name,
+		Partitions: j.Partitions, TTL: time.Duration(j.TTL), Moves: j.Moves,
+		Settle: time.Duration(j.Settle), Handover: time.Duration(j.Handover),
 		InstanceCount: j.InstanceCount, Draining: j.Draining, Owned: j.Owned, Releasing: j.Releasing,
 		BalanceIn: time.Duration(j.BalanceIn),
 	}

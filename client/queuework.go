@@ -96,8 +96,8 @@ func (e permanentError) Unwrap() error { return e.error }
 // first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
 	w := &worker{
-		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, wait: forever, maxAttempts: 25},
-		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
+		q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, wait: forever, maxAttempts: 25,
+		handle: handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
 	}
 	w.log = q.c.loggerOrDefault()
 	for _, o := range opts {

@@ -65,8 +65,7 @@ func TestResolveReportsTheFinalOutcomeOfAWrite(t *testing.T) {
 					requireError(t, rerr, client.Unknown, context.DeadlineExceeded)
 
 					// Other writes go on, and do not acknowledge its seq after its batch has ended.
-					time.Sleep(time.Second)
-					synctest.Wait()
+					synctest.Sleep(time.Second)
 					cut = false
 					for range 10 {
 						_, err := c.Put(t.Context(), "other", nil)
@@ -97,8 +96,7 @@ func TestResolveReportsTheFinalOutcomeOfAWrite(t *testing.T) {
 					require.Equal(t, want, f.applied["x"])
 
 					// Now its seq is acknowledged, because its batch has ended.
-					time.Sleep(time.Second)
-					synctest.Wait()
+					synctest.Sleep(time.Second)
 					_, err = c.Put(t.Context(), "other", nil)
 					require.NoError(t, err)
 					require.Greater(t, f.sessions[1].ack, uint64(10))

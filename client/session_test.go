@@ -112,8 +112,7 @@ func TestWriteOfUnknownOutcomeDoesNotDelayOtherWrites(t *testing.T) {
 		defer cancel()
 		_, unknown := c.Add(short, "x", 1)
 		requireError(t, unknown, client.Unknown)
-		time.Sleep(time.Second) // its batch has ended
-		synctest.Wait()
+		synctest.Sleep(time.Second) // its batch has ended
 		cut = false
 		var wg sync.WaitGroup
 		for range 100 {
@@ -175,8 +174,7 @@ func TestIdleSessionIsClosedUnlessAWriteCanStillBeResolved(t *testing.T) {
 		c := s.open(t, "n1")
 		put := func(ctx context.Context) error { _, err := c.Put(ctx, "k", nil); return err }
 		require.NoError(t, put(t.Context()))
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		require.Equal(t, 1, f.closed)
 		require.Zero(t, kept)
 		require.NoError(t, put(t.Context()))
@@ -188,8 +186,7 @@ func TestIdleSessionIsClosedUnlessAWriteCanStillBeResolved(t *testing.T) {
 		err := put(short)
 		requireError(t, err, client.Unknown)
 		cut = false
-		time.Sleep(9 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(9 * time.Minute)
 		require.Greater(t, kept, 9)
 		res, rerr := c.Resolve(t.Context(), err)
 		require.NoError(t, rerr)
@@ -201,8 +198,7 @@ func TestIdleSessionIsClosedUnlessAWriteCanStillBeResolved(t *testing.T) {
 		err = put(short)
 		requireError(t, err, client.Unknown)
 		cut = false
-		time.Sleep(12 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(12 * time.Minute)
 		_, rerr = c.Resolve(t.Context(), err)
 		requireError(t, rerr, client.Unknown, client.ErrSessionExpired)
 		require.NoError(t, put(t.Context()))

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -33,9 +34,7 @@ func TestBatchesSharingPooledMemoryDoNotCorruptEachOther(t *testing.T) {
 				var ops []*trivetpb.Op
 				var check []func(r *trivetpb.Result) error
 				before := map[string]string{}
-				for k, v := range values {
-					before[k] = v
-				}
+				maps.Copy(before, values)
 				writes := round%3 != 0 // otherwise the batch has only reads
 				for i := range 1 + random.IntN(40) {
 					key := fmt.Sprintf("%d/%d", caller, random.IntN(50))

@@ -44,8 +44,7 @@ func TestProgressFramesAreStaggeredAcrossTheProgressInterval(t *testing.T) {
 		for range 3 {
 			times := map[*watchStream]int{}
 			for range p.slots {
-				time.Sleep(p.tick)
-				synctest.Wait()
+				synctest.Sleep(p.tick)
 				due := 0
 				for ws := range leaves {
 					if ws.takeDue() {
@@ -64,8 +63,7 @@ func TestProgressFramesAreStaggeredAcrossTheProgressInterval(t *testing.T) {
 		leaveAll(0)
 		join(1) // the goroutine starts again
 		for ws := range leaves {
-			time.Sleep(interval)
-			synctest.Wait()
+			synctest.Sleep(interval)
 			require.True(t, ws.takeDue())
 		}
 		leaveAll(0)

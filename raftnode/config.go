@@ -215,7 +215,7 @@ const (
 // surrounding spaces and a trailing comma.
 func ParseInitialCluster(s string) ([]Peer, error) {
 	var peers []Peer
-	for _, part := range strings.Split(s, ",") {
+	for part := range strings.SplitSeq(s, ",") {
 		if part = strings.TrimSpace(part); part == "" {
 			continue
 		}

@@ -64,8 +64,8 @@ func TestSimAStrayHeartbeatDoesNotMakeAPartitionedMemberReady(t *testing.T) {
 		time.Sleep(10 * statecheck.Interval) // virtual
 		handled := make(chan raft.RPCResponse, 1)
 		follower.transport.Inject(&raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader},
-			Term:      follower.raft.CurrentTerm(),
+			ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader,
+			Term: follower.raft.CurrentTerm(),
 		}, handled)
 		<-handled
 		_, public := follower.Readiness(0)

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -243,9 +244,7 @@ func (n *Node) Stats() Stats {
 		s.Reads[Consistency(i)] = c.reads[i].Load()
 	}
 	c.mu.Lock()
-	for code, count := range c.readsFailed {
-		s.ReadsFailed[code] = count
-	}
+	maps.Copy(s.ReadsFailed, c.readsFailed)
 	c.mu.Unlock()
 	s.HashComparisons, s.HashMismatches = n.states.Counts()
 	if asOf := n.reads.ProvenAsOf(); !asOf.IsZero() {

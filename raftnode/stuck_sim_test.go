@@ -27,7 +27,7 @@ func runLoopStalls(t *testing.T, f func(s *loopStalls, stall func(*Node, time.Du
 		"apply": func(s *loopStalls, n *Node, d time.Duration) { s.applies.Store(n.ID(), d) },
 		"raft": func(_ *loopStalls, n *Node, d time.Duration) {
 			unread := make(chan raft.RPCResponse)
-			n.transport.Inject(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, unread)
+			n.transport.Inject(&raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax}, unread)
 			time.AfterFunc(d, func() { <-unread })
 		},
 	} {

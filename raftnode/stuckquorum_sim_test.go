@@ -73,7 +73,7 @@ func TestSimStuckMemberIsDetectedDespiteAVotersBriefStall(t *testing.T) {
 			voter = other
 		}
 		brief, unread := voter.cfg.Timing.RPC/2+time.Second, make(chan raft.RPCResponse)
-		voter.transport.Inject(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, unread)
+		voter.transport.Inject(&raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax}, unread)
 		time.Sleep(brief) // virtual
 		<-unread
 		time.Sleep(brief + 3*time.Second) // virtual

@@ -55,7 +55,7 @@ func (g cacheTraffic) command(t *testing.T) *trivetpb.Command {
 	switch g.IntN(24) {
 	case 0:
 		c := quotaCommand(g.prefix(), []uint64{0, 3000, 10_000, 1 << 20}[g.IntN(4)])
-		c.GetQuotaSet().Indexes = proto.Bool(g.IntN(2) == 0)
+		c.GetQuotaSet().Indexes = new(g.IntN(2) == 0)
 		return c
 	case 1:
 		return []*trivetpb.Command{dropIndex("n"), createIndex(decimalIndex("n", false, "/n")), createIndex(decimalIndex("n", false, "/n"))}[g.IntN(3)]

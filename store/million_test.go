@@ -4,6 +4,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -165,8 +166,8 @@ func (m *stalls) apply(b *testing.B, s *Store, e *trivetpb.Entry) {
 
 func (m *stalls) report(b *testing.B) {
 	percentile := func(calls []int, above int) float64 {
-		for us := len(calls) - 1; us >= 0; us-- {
-			if above -= calls[us]; above < 0 {
+		for us, call := range slices.Backward(calls) {
+			if above -= call; above < 0 {
 				return float64(us + 1)
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
@@ -31,7 +30,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 	r := rand.New(rand.NewPCG(seed, 24))
 	n := 1 + r.IntN(40)
 	put := putPool("b", uint32(n))
-	put.GetPoolPut().Moves, put.GetPoolPut().SettleMs = uint32(1+r.IntN(8)), proto.Uint64([]uint64{0, 300, 1000}[r.IntN(3)])
+	put.GetPoolPut().Moves, put.GetPoolPut().SettleMs = uint32(1+r.IntN(8)), new([]uint64{0, 300, 1000}[r.IntN(3)])
 	stores := [2]*Store{New(), New()}
 	do := func(clock uint64, c *trivetpb.Command) *trivetpb.Result {
 		t.Helper()

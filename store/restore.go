@@ -212,7 +212,7 @@ const maxWindowBytes = 32 << 20
 
 // openSnapshot reads the magic number and format. It accepts the formats of feature levels up to level.
 func openSnapshot(r io.Reader, level uint64) (*snapshotReader, error) {
-	in := &snapshotReader{file: newTailReader(r), level: level, nonKeyReader: nonKeyReader{rest: newState()}}
+	in := &snapshotReader{file: newTailReader(r), level: level, rest: newState()}
 	var prelude [snapshotPreludeBytes]byte
 	if _, err := io.ReadFull(in.file, prelude[:]); err != nil {
 		return nil, in.explain(err)

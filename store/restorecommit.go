@@ -106,8 +106,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	if errors.Is(ready.err, errSpool) {
 		return a.failEntry(ready.err)
 	}
-	var refused *trivetpb.Problem
-	if errors.As(ready.err, &refused) {
+	if refused, ok := errors.AsType[*trivetpb.Problem](ready.err); ok {
 		return refused
 	}
 	if ready.err != nil {

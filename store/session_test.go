@@ -383,7 +383,7 @@ func TestTotalResultCacheLimit(t *testing.T) {
 	s := largeStore(t)
 	var total uint64
 	var last *trivetpb.Problem
-	for i := 0; i < 20; i++ {
+	for range 20 {
 		session := opened(t, s, 60_000, false)
 		n, p := fullOf(t, s, func(c *trivetpb.Command, n uint64) *trivetpb.Command { return in(c, session, n, 0) })
 		total, last = total+n, p

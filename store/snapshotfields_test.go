@@ -124,8 +124,8 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[apiToken](), "Token", map[string]string{"due": "the deadline and the id"}},
 	} {
 		held := strings.Fields(c.held)
-		for i := range c.of.NumField() {
-			name := c.of.Field(i).Name
+		for field := range c.of.Fields() {
+			name := field.Name
 			_, derived := c.derived[name]
 			require.True(t, slices.Contains(held, name) != derived, "%s.%s is neither in the snapshot nor derived", c.of.Name(), name)
 		}

@@ -113,11 +113,11 @@ func (st *state) view(revision uint64) (*View, error) {
 	}
 	v := &View{
 		retired: st.retired,
-		reading: reading{tree: st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision},
-		state:   st,
-		stats:   st.statsWithoutHash(),
-		sum:     st.totals.sum,
-		runs:    st.history.runs,
+		tree:    st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision,
+		state: st,
+		stats: st.statsWithoutHash(),
+		sum:   st.totals.sum,
+		runs:  st.history.runs,
 		rest: frozenRest{
 			hash:      st.restHash(),
 			seed:      st.seed,

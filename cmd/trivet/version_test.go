@@ -57,7 +57,7 @@ func TestDocsAndPackagesListTheCurrentRelease(t *testing.T) {
 		return string(text)
 	}
 	table, changelog := read("docs/upgrade.md"), read("CHANGELOG.md")
-	for _, commit := range strings.Fields(read("tools/scripts/compat/released")) {
+	for commit := range strings.FieldsSeq(read("tools/scripts/compat/released")) {
 		require.Regexp(t, `(?m)^\| \d+\.\d+ \| .`+commit+`. \| \d+ \|$`, table)
 	}
 	require.Regexp(t, fmt.Sprintf(`(?m)^\| %s \| .* \| %d \|$`, number, store.Level), table)

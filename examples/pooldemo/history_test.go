@@ -69,7 +69,7 @@ func TestHistory(t *testing.T) {
 
 func TestLeastMoves(t *testing.T) {
 	owners := func(text string) (all []string) {
-		for _, id := range strings.Split(text, "") {
+		for id := range strings.SplitSeq(text, "") {
 			all = append(all, strings.TrimSpace(id))
 		}
 		return all

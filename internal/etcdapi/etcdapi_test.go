@@ -116,7 +116,7 @@ func TestWatchDeliversHistoryProgressAndFragments(t *testing.T) {
 	// Large responses are fragmented on request.
 	large := c.Watch(ctx, "large", clientv3.WithPrefix(), clientv3.WithFragment())
 	ops := make([]clientv3.Op, 0, 10)
-	for _, name := range strings.Split("abcdefghij", "") {
+	for name := range strings.SplitSeq("abcdefghij", "") {
 		ops = append(ops, clientv3.OpPut("large/"+name, strings.Repeat("x", 300)))
 	}
 	for range 4 {

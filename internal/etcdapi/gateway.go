@@ -18,15 +18,14 @@ import (
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protojson"
 )
 
 // newGateway returns the handler for non-gRPC requests: the JSON gateway under /v3/, and the version, metrics
 // and health endpoints.
 func (s *Server) newGateway(ctx context.Context) (http.Handler, error) {
 	calls := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
-		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
-		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+		UseProtoNames:  true,
+		DiscardUnknown: true,
 	}}))
 	conn := s.newLocalConn()
 	if err := errors.Join(

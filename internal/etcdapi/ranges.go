@@ -119,10 +119,7 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		resp.Count = int64(v.Count(keys))
 		return resp, nil
 	}
-	limit := r.Limit
-	if limit < 0 {
-		limit = 0
-	}
+	limit := max(r.Limit, 0)
 	cut := limit > 0 && inOrder(r) && !filtered(r) // the scan can stop at the limit
 	capacity := int64(16)
 	if cut {

@@ -69,7 +69,7 @@ func (c *call) cost(size int) int64 {
 
 // hold records bytes, already taken from the budget for name, as the reservation for the call's next response.
 func (c *call) hold(name string, bytes int64) {
-	h := &charge{reservation: reservation{budget: c.srv.responses, name: name, units: bytes}}
+	h := &charge{budget: c.srv.responses, name: name, units: bytes}
 	h.refs.Store(1)
 	h.detach = context.AfterFunc(c.transport, h.close) // grpc-go does not free the buffers of a closed connection
 	h.stalled = c.evictIfStalled(h)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -136,9 +137,7 @@ func (c *Caller) exchange(k *conn, u *url.URL, r Request) (a Answer, keep bool) 
 
 func request(u *url.URL, r Request, timeout time.Duration) *http.Request {
 	query := url.Values{}
-	for name, values := range r.Query {
-		query[name] = values
-	}
+	maps.Copy(query, r.Query)
 	if timeout > 0 {
 		query.Set("timeout", timeout.String())
 	}

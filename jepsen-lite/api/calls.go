@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/url"
 	"strconv"
 	"strings"
@@ -77,9 +78,7 @@ func (c *Caller) Add(ctx context.Context, n Node, key string, delta int64, heade
 // Range reads all keys of a prefix, in one state. It holds at most 10,000.
 func (c *Caller) Range(ctx context.Context, n Node, prefix string, query url.Values) (items []Item, a Answer) {
 	q := url.Values{"prefix": {prefix}, "limit": {"10000"}}
-	for name, values := range query {
-		q[name] = values
-	}
+	maps.Copy(q, query)
 	a = c.Do(ctx, n, Request{Method: "GET", Path: "/v1/kv", Query: q, Read: true})
 	var out struct {
 		Items []Item

@@ -3,6 +3,7 @@ package check
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"trivet/jepsen-lite/history"
@@ -36,16 +37,16 @@ type txn struct {
 }
 
 func (t *txn) String() string {
-	text := ""
+	var text strings.Builder
 	for _, m := range t.mops {
 		switch {
 		case m.F == "append":
-			text += fmt.Sprintf(" append %s %d", m.Key, m.Value)
+			fmt.Fprintf(&text, " append %s %d", m.Key, m.Value)
 		case t.known:
-			text += fmt.Sprintf(" r %s %v", m.Key, m.List)
+			fmt.Fprintf(&text, " r %s %v", m.Key, m.List)
 		}
 	}
-	return fmt.Sprintf("T(process %d, %s to %s:%s)", t.call.Process, at(t.call.Invoked), at(t.call.Returned), text)
+	return fmt.Sprintf("T(process %d, %s to %s:%s)", t.call.Process, at(t.call.Invoked), at(t.call.Returned), text.String())
 }
 
 // element names an appended value.

@@ -15,7 +15,7 @@ import (
 // [1 2], "rx" as empty.
 func mops(text string) []Mop {
 	var out []Mop
-	for _, w := range strings.Fields(text) {
+	for w := range strings.FieldsSeq(text) {
 		m := Mop{F: "append", Key: w[1:2]}
 		if w[0] == 'r' {
 			m.F, m.List = "r", []int64{}

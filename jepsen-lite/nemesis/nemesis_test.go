@@ -157,8 +157,7 @@ func TestFaultsEnd(t *testing.T) {
 					done := make(chan []Event)
 					step := Step{Lane: k.Lane, Kind: k.Name, At: time.Second, For: time.Minute, Seed: 7}
 					go func() { done <- Run(ctx, env, rec, []Step{step}) }()
-					time.Sleep(2 * time.Second)
-					synctest.Wait()
+					synctest.Sleep(2 * time.Second)
 					require.True(t, harmed())
 					time.Sleep(time.Second)
 					cancel()

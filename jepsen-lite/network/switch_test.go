@@ -126,11 +126,9 @@ func TestDelay(t *testing.T) {
 		got := arrived(wires)
 		require.NotContains(t, got, "n1 to n2")
 		require.Contains(t, got, "n2 to n1")
-		time.Sleep(99 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(99 * time.Millisecond)
 		require.Empty(t, wires["n2"].gets)
-		time.Sleep(time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(time.Millisecond)
 		require.Len(t, wires["n2"].gets, 1)
 
 		// What is under way when a cut comes is lost.
@@ -138,8 +136,7 @@ func TestDelay(t *testing.T) {
 		synctest.Wait()
 		<-wires["n3"].gets // of before
 		s.Set(func(string, string) nemesis.Rule { return nemesis.Rule{Cut: true} })
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.Empty(t, wires["n3"].gets)
 	})
 }

@@ -30,8 +30,8 @@ func example() *Round {
 			{F: "write", Type: history.Info, Invoked: 3e9, Returned: 40e9},
 		}},
 		Events: []nemesis.Event{
-			{Step: nemesis.Step{Lane: "process", Kind: "kill-one"}, Whom: []string{"<n1>"}, Began: 1e9, Ended: 5e9},
-			{Step: nemesis.Step{Lane: "member", Kind: "transfer"}, Skipped: true},
+			{Lane: "process", Kind: "kill-one", Whom: []string{"<n1>"}, Began: 1e9, Ended: 5e9},
+			{Lane: "member", Kind: "transfer", Skipped: true},
 		},
 		Outcomes: []Outcome{{Workload: "register", F: "read", OK: 1}},
 		Results:  []*check.Result{bad},

@@ -28,7 +28,7 @@ type mixedCall struct {
 
 // generateCall returns mostly plain adds, and otherwise a call that could disturb them.
 func generateCall(random *rand.Rand, key string) mixedCall {
-	c := mixedCall{Command: Command{Op: "add", Key: key}}
+	c := mixedCall{Op: "add", Key: key}
 	switch n := random.IntN(200); {
 	case n < 15:
 		c.TimeoutMS = 1 + random.Int64N(300)

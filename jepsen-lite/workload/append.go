@@ -142,7 +142,7 @@ func (a *appends) one(ctx context.Context, w *Worker, n api.Node, in []check.Mop
 	write := api.Txn{Then: []api.Op{}}
 	for key, i := range at {
 		item := before.Results[i].Item
-		for _, word := range strings.Fields(item.Value) {
+		for word := range strings.FieldsSeq(item.Value) {
 			lists[key] = append(lists[key], decimal(word))
 		}
 		write.If = append(write.If, api.Compare{"key": a.key(key), "target": "mod_revision", "op": "==", "number": item.ModRevision})

@@ -36,7 +36,7 @@ func TestMutantsNameTests(t *testing.T) {
 				tests[folder] += string(source)
 			}
 		}
-		for _, name := range strings.Split(names, "|") {
+		for name := range strings.SplitSeq(names, "|") {
 			name, _, _ = strings.Cut(name, "/")
 			if !strings.Contains(tests[folder], "\nfunc "+name) {
 				t.Errorf("%s: %s has no test that begins with %s", mutant, folder, name)

@@ -15,7 +15,7 @@ import (
 func leaseInfo(l store.LeaseInfo) apijson.LeaseInfo {
 	ttl, remaining := gate.LeaseTimes(&l)
 	info := apijson.LeaseInfo{
-		Lease: apijson.Lease{ID: l.ID, TTL: apijson.Milliseconds(ttl), Remaining: new(apijson.Milliseconds(remaining))}, KeyCount: l.Keys, Pool: l.Pool,
+		ID: l.ID, TTL: apijson.Milliseconds(ttl), Remaining: new(apijson.Milliseconds(remaining)), KeyCount: l.Keys, Pool: l.Pool,
 	}
 	if l.ExpiresAtMS != 0 {
 		info.ExpiresAt = time.UnixMilli(int64(l.ExpiresAtMS)).UTC()

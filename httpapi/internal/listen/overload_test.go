@@ -153,7 +153,7 @@ func TestNewConnectionsAreDelayedOnlyIfTheyCauseTheLoad(t *testing.T) {
 	for perRound, delayed := range map[int]bool{10: false, 100: true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newServer(Config{})
-			fake := &arrivingSockets{fakeSockets: fakeSockets{stall: paceInterval}}
+			fake := &arrivingSockets{stall: paceInterval}
 			b := &lobby{l: newListener(nil, s), sockets: fake, bySource: map[netip.Addr]int{}}
 			end, mostWaiting := time.Now().Add(3*time.Second), 0
 			fake.arrive = func() {

@@ -39,7 +39,7 @@ func (c *Collector) readPools(data *store.Store) []poolStats {
 			continue
 		}
 		if i == labeledPools {
-			all = append(all, poolStats{PoolInfo: store.PoolInfo{Name: otherPools}})
+			all = append(all, poolStats{Name: otherPools})
 		}
 		all[labeledPools].add(&s)
 	}

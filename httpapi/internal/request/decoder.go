@@ -19,7 +19,7 @@ type decoder struct {
 var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
 
 func newDecoder(document []byte) *decoder {
-	return &decoder{Decoder: strictjson.Decoder{Data: document, NotNull: conditionFields}}
+	return &decoder{Data: document, NotNull: conditionFields}
 }
 
 // countElement increments elements, and rejects the document if it has more than MaxElements.

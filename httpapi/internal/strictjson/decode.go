@@ -50,11 +50,11 @@ func (e *Error) Problem() *trivetpb.Problem {
 		return e.Refused
 	}
 	var where strings.Builder
-	for i := len(e.path) - 1; i >= 0; i-- {
-		if where.Len() > 0 && e.path[i][0] != '[' {
+	for _, step := range slices.Backward(e.path) {
+		if where.Len() > 0 && step[0] != '[' {
 			where.WriteByte('.')
 		}
-		where.WriteString(e.path[i])
+		where.WriteString(step)
 	}
 	if where.Len() == 0 {
 		where.WriteString("the document")

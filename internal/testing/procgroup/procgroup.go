@@ -75,8 +75,7 @@ func (ps *Group) Start(name, program string, args ...string) (*Process, error) {
 
 // stop ends all of them, the last one first.
 func (ps *Group) stop() {
-	for i := len(ps.running) - 1; i >= 0; i-- {
-		p := ps.running[i]
+	for _, p := range slices.Backward(ps.running) {
 		p.Signal(syscall.SIGTERM)
 		select {
 		case <-p.Ended:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -140,8 +141,8 @@ func (d *Dir) OpenToRecover(id *Identity, log *slog.Logger) (*Storage, error) {
 func openStores(dir *Dir, id *Identity, fresh bool, openWAL func(string, hclog.Logger) (*wal.Log, error), log *slog.Logger, raftLog hclog.Logger) (s *Storage, err error) {
 	var closers []func()
 	closeAll := func() {
-		for i := len(closers) - 1; i >= 0; i-- {
-			closers[i]()
+		for _, closer := range slices.Backward(closers) {
+			closer()
 		}
 	}
 	defer func() {

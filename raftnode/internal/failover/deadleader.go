@@ -247,8 +247,8 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 		// A candidate that is collecting pre-votes would not restart before its timer expires. A heartbeat in
 		// the old leader's name first makes it a follower again.
 		f.cfg.Transport.Inject(&raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(leader)},
-			Term:      term,
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(leader),
+			Term: term,
 		}, nil)
 	}
 	f.replacements.Add(1)
@@ -322,7 +322,7 @@ func (f *Monitor) RaftResponds(ctx context.Context) bool {
 	}
 	reply := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: reply, Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.cfg.ID), Addr: []byte(f.cfg.ID)},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.cfg.ID), Addr: []byte(f.cfg.ID),
 	}}
 	select {
 	case f.cfg.Transport.Out <- rpc:
@@ -362,7 +362,7 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 // closed.
 func (f *Monitor) CampaignNow(from string) bool {
 	return f.cfg.Transport.Inject(&raft.TimeoutNowRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from),
 	}, nil)
 }
 

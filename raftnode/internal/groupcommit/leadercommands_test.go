@@ -60,8 +60,7 @@ func TestAWaitingExpireIsProposedWithoutOtherWrites(t *testing.T) {
 		d.ProposeExpire(d.Leading(), nil)
 		synctest.Wait()
 		require.Empty(t, applied)
-		time.Sleep(time.Millisecond) // virtual
-		synctest.Wait()
+		synctest.Sleep(time.Millisecond) // virtual
 		require.Len(t, applied, 1)
 	})
 }

@@ -437,7 +437,7 @@ func withoutAck(t *testing.T, commands [][]byte) [][]byte {
 		var c trivetpb.Command
 		require.NoError(t, c.UnmarshalVT(b))
 		c.Ack = 0
-		stamp := Command{stamp: stamp{session: &session{id: c.Session}, seq: c.Seq}}
+		stamp := Command{session: &session{id: c.Session}, seq: c.Seq}
 		c.Session, c.Seq = 0, 0
 		b, err := c.MarshalVT()
 		require.NoError(t, err)

@@ -203,9 +203,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 			}
 		}
 		slots <- struct{}{}
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			reply := &trivetpb.PeerReply{Id: req.Id}
 			switch q := req.Request.(type) {
 			case *trivetpb.PeerRequest_Forward:
@@ -229,7 +227,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 				c.Close() // the response cannot be sent, so do not leave the caller waiting
 			}
 			<-slots
-		}()
+		})
 	}
 }
 

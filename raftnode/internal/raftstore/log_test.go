@@ -107,8 +107,7 @@ func TestLogFailsIfTheDiskHangs(t *testing.T) {
 		start := time.Now()
 		done := make(chan error)
 		go func() { done <- g.StoreLog(memdisk.Entry(1, 1, 1, "a")) }()
-		time.Sleep(2 * time.Second) // virtual
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second) // virtual
 		require.ErrorContains(t, *failed, "takes longer than 1s")
 		require.Less(t, time.Since(start), 3*time.Second)
 		require.Error(t, <-done, "what was written too late is not acknowledged")
@@ -120,14 +119,12 @@ func TestLogWatchdogCountsTicksNotElapsedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
 		stop := g.watch(1)
-		time.Sleep(900 * time.Millisecond) // virtual
-		synctest.Wait()
+		synctest.Sleep(900 * time.Millisecond) // virtual
 		stop()
 		time.Sleep(time.Second) // virtual
 		require.NoError(t, *failed)
 		g.watch(1)
-		time.Sleep(1100 * time.Millisecond) // virtual
-		synctest.Wait()
+		synctest.Sleep(1100 * time.Millisecond) // virtual
 		require.Error(t, *failed)
 	})
 }

@@ -122,7 +122,7 @@ func (rd *Reader) injectCommits() {
 			continue // Raft knows it already, or the entry has not arrived and stored will wake this loop
 		}
 		rd.cfg.Transport.Inject(&raft.AppendEntriesRequest{
-			RPCHeader:         raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(at.leader), Addr: []byte(at.leader)},
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(at.leader), Addr: []byte(at.leader),
 			Term:              at.term,
 			PrevLogEntry:      at.index,
 			PrevLogTerm:       at.term,

@@ -35,8 +35,8 @@ func sending(leader *Transport, term uint64, entries ...*raft.Log) <-chan raft.R
 
 func request(term uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2"), ID: []byte("n2")},
-		Term:      term, PrevLogEntry: 9, PrevLogTerm: 4, LeaderCommitIndex: 3, Entries: entries,
+		ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte("n2"), ID: []byte("n2"),
+		Term: term, PrevLogEntry: 9, PrevLogTerm: 4, LeaderCommitIndex: 3, Entries: entries,
 	}
 }
 

@@ -52,8 +52,8 @@ func (c frameCodec) receiveRequest(leader []byte) (*raft.AppendEntriesRequest, e
 		return nil, err
 	}
 	req := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader},
-		Term:      m.Term, PrevLogEntry: m.PrevIndex, PrevLogTerm: m.PrevTerm, LeaderCommitIndex: m.CommitIndex,
+		ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader,
+		Term: m.Term, PrevLogEntry: m.PrevIndex, PrevLogTerm: m.PrevTerm, LeaderCommitIndex: m.CommitIndex,
 	}
 	for _, e := range m.Entries {
 		l := &raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data, Extensions: e.Extensions}

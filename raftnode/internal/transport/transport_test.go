@@ -185,7 +185,7 @@ func TestOnlyCurrentTermHeartbeatsBypassRaftsMainGoroutine(t *testing.T) {
 					case <-n1.Stop:
 					}
 				}()
-				req := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("n2"), ID: []byte("n2")}, Term: c.term}
+				req := &raft.AppendEntriesRequest{Addr: []byte("n2"), ID: []byte("n2"), Term: c.term}
 				require.NoError(t, n2.AppendEntries("n1", "", req, &raft.AppendEntriesResponse{}))
 				require.Equal(t, c.bypass, bypassed)
 				require.Equal(t, !c.bypass, queued)
@@ -226,7 +226,7 @@ func TestAppendEntriesCommitsNothingBeyondItsLastEntryOnEitherTransport(t *testi
 		}()
 		req := func(entries ...*raft.Log) *raft.AppendEntriesRequest {
 			return &raft.AppendEntriesRequest{
-				RPCHeader: raft.RPCHeader{Addr: []byte("n2"), ID: []byte("n2")}, Term: 5,
+				Addr: []byte("n2"), ID: []byte("n2"), Term: 5,
 				PrevLogEntry: 5, PrevLogTerm: 5, Entries: entries, LeaderCommitIndex: 9,
 			}
 		}

@@ -57,7 +57,7 @@ func NewChain(key string) *Chain {
 		copy(unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(c), keyOffset)), len(key)), key)
 		return c
 	}
-	return &(&outOfLineChain{Chain: Chain{size: keyOutOfLine}, key: strings.Clone(key)}).Chain
+	return &(&outOfLineChain{size: keyOutOfLine, key: strings.Clone(key)}).Chain
 }
 
 // ScratchChain is a chain without versions whose memory is reused. The zero value is ready for Set.

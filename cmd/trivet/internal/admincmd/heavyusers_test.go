@@ -11,7 +11,7 @@ import (
 )
 
 func TestStatusPrintsOneLinePerTokenNameNearAResourceLimit(t *testing.T) {
-	status := &connect.NodeStatus{Status: apijson.Status{HeavyUsers: []apijson.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}}}
+	status := &connect.NodeStatus{HeavyUsers: []apijson.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status}, {Node: "n2"}, {Node: "n3", Status: status}}}
 	var out strings.Builder
 	require.NoError(t, s.print(&out))

@@ -6,11 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/apijson"
 )
 
 func TestStatusReportsLowDiskSpaceAndANearlyFullQuota(t *testing.T) {
-	m, status := &member{}, &connect.NodeStatus{Status: apijson.Status{Role: "leader", Bytes: 50, QuotaBytes: 100}}
+	m, status := &member{}, &connect.NodeStatus{Role: "leader", Bytes: 50, QuotaBytes: 100}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status, member: m}, {Node: "n2"}}}
 	require.Empty(t, s.shortages())
 	status.Bytes, m.Resources.DiskFreeBytes, m.Resources.DiskSizeBytes = 99, 1<<20, 1<<30
@@ -22,6 +21,6 @@ func TestStatusReportsLowDiskSpaceAndANearlyFullQuota(t *testing.T) {
 }
 
 func TestStatusDoesNotCallAMemberDownIfItsPeersReachIt(t *testing.T) {
-	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Member: apijson.Member{Role: "voter", Healthy: true}}}}}
+	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Role: "voter", Healthy: true}}}}
 	require.Equal(t, "n2 is running, but its API is unreachable from here", s.describeDownVoters())
 }

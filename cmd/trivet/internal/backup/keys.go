@@ -105,8 +105,7 @@ func (k Keys) decrypt(r io.Reader) (io.Reader, error) {
 		return nil, errNoIdentity
 	}
 	plain, err := age.Decrypt(r, k.Identities...)
-	var none *age.NoIdentityMatchError
-	if errors.As(err, &none) {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); ok {
 		return nil, errWrongIdentity
 	}
 	return plain, err

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -202,9 +203,7 @@ const maxServerTimeout = 60 * time.Second
 // TLS configuration. It ignores the request's idempotency fields.
 func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
 	q := url.Values{"timeout": {min(timeout, maxServerTimeout).Truncate(time.Millisecond).String()}}
-	for name, values := range r.Query {
-		q[name] = values
-	}
+	maps.Copy(q, r.Query)
 	status, response, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)
 	if err != nil {
 		e := &client.Error{Code: "unavailable", Detail: err.Error(), Node: endpoint, Outcome: client.Unknown, Retryable: true}

@@ -19,7 +19,7 @@ type heapOf struct {
 
 // newHeap returns a heap whose last collection took cost seconds.
 func newHeap(live, held uint64, cost float64) *heapOf {
-	h := &heapOf{heapState: heapState{live: live, held: held, collections: 1, collecting: cost}}
+	h := &heapOf{live: live, held: held, collections: 1, collecting: cost}
 	h.setBaseline(h.heapState)
 	return h
 }

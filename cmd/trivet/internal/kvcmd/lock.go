@@ -88,10 +88,10 @@ have been lost before CMD exited.`,
 		if err != nil {
 			return err
 		}
-		held := &heldCommand{lock: lock, GroupCommand: proc.GroupCommand{Grace: l.grace, Why: "lock " + connect.Printable(lock.Name()), Cmd: &exec.Cmd{
+		held := &heldCommand{lock: lock, Grace: l.grace, Why: "lock " + connect.Printable(lock.Name()), Cmd: &exec.Cmd{
 			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
 			Env: append(cli.ChildEnv(cmd), "TRIVET_LOCK_NAME="+lock.Name(), fmt.Sprintf("TRIVET_LOCK_TOKEN=%d", lock.Token())),
-		}}}
+		}}
 		held.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, runErr := held.run(ctx)
 

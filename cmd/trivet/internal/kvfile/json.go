@@ -78,7 +78,7 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	case text[0] != '{':
 		return Pair{}, errors.New(expectedItem)
 	}
-	it := item{Pair: Pair{Line: line}}
+	it := item{Line: line}
 	exported, hasFlags := false, false
 	for _, m := range jsonobj.Members(text) {
 		exported = exported || m.Name == exportKeyColumn

@@ -123,7 +123,7 @@ func TestSyncCorrectsExpiry(t *testing.T) {
 }
 
 func TestARowMayHaveTheTimeThatItsKeyHadLeft(t *testing.T) {
-	it := &connect.StreamedItem{ItemJSON: connect.ItemJSON{Lease: 1}, TTL: "24h", ExpiresAt: time.Now().Add(2 * time.Hour)}
+	it := &connect.StreamedItem{Lease: 1, TTL: "24h", ExpiresAt: time.Now().Add(2 * time.Hour)}
 	for hours, same := range map[int]bool{1: false, 2: true, 3: true, 24: true, 25: false} {
 		require.Equal(t, same, sameExpiry(kvfile.Pair{TTL: time.Duration(hours) * time.Hour}, it), hours)
 	}

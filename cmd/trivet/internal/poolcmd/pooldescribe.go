@@ -133,7 +133,7 @@ func poolStatusJSON(p client.PoolStatus) apijson.PoolStatus {
 		Pool: poolJSON(p.PoolInfo),
 		Instances: apijson.ListOf(p.Instances, func(in client.PoolInstance) apijson.ListedInstance {
 			return apijson.ListedInstance{
-				Instance:  apijson.Instance{ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: string(in.State), Token: in.Token, Lease: in.Lease},
+				ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: string(in.State), Token: in.Token, Lease: in.Lease,
 				Remaining: apijson.Duration(in.Remaining), Owned: in.Owned, Releasing: in.Releasing,
 			}
 		}),

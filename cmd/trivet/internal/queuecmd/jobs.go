@@ -26,8 +26,8 @@ type jobInfoJSON struct {
 
 func infoOf(job client.JobInfo) jobInfoJSON {
 	j := jobInfoJSON{
-		jobJSON: jobJSON{ID: job.ID, Group: job.Group, Error: job.Error},
-		State:   job.State, Attempts: job.Attempts, Unique: job.Unique, Remaining: optional(job.Remaining),
+		ID: job.ID, Group: job.Group, Error: job.Error,
+		State: job.State, Attempts: job.Attempts, Unique: job.Unique, Remaining: optional(job.Remaining),
 	}
 	j.Value, j.Value64 = apijson.Split(job.Value)
 	if !job.RunAt.IsZero() {

@@ -77,8 +77,7 @@ func TestOtherWritesDoNotWaitForTheAuditFile(t *testing.T) {
 		recordPuts(t, audit, "other/", 1)
 		require.Empty(t, main.String())
 
-		time.Sleep(auditTimeout)
-		synctest.Wait()
+		synctest.Sleep(auditTimeout)
 		require.Equal(t, 512, strings.Count(main.String(), divertedMessage))
 	})
 }

@@ -35,7 +35,7 @@ func (c *Copier) compare(ctx context.Context) (*difference, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the source: %w", err)
 	}
-	d := &difference{Summary: Summary{Revision: revision}, deletes: map[string]clientv3.LeaseID{}}
+	d := &difference{Revision: revision, deletes: map[string]clientv3.LeaseID{}}
 	entries := make([]entry, 0, len(c.copied))
 	known := slices.Sorted(maps.Keys(c.copied))
 	from, to := c.scan(c.From, revision, known), c.scan(c.To, 0, known)

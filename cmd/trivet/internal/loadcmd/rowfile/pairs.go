@@ -30,7 +30,7 @@ func readPairs(in *bufio.Reader, head []byte, o *Options, visit func(Row) error,
 		return err
 	}
 	t := pairTable{
-		table:     table{layout: l, converter: &converter{Options: o, warn: warn}, guessed: o.Dialect == Detected && l.separator == '\t'},
+		layout: l, converter: &converter{Options: o, warn: warn}, guessed: o.Dialect == Detected && l.separator == '\t',
 		keyColumn: findColumn(l.names, "key"), valueColumn: findColumn(l.names, "value"),
 		begun: l.headerLine != 0 || o.Columns != nil,
 	}
