@@ -15,7 +15,7 @@ import (
 // The reserve is derived from the keys and leases. TestHeapUsageStaysWithinTheQuotaAccounting compares it with
 // the heap. It is part of the state machine, and may change only with a feature level.
 
-// allocationSizes are the size classes of Go 1.26 from 480 bytes up, which is about where values stop fitting
+// allocationSizes are the size classes of Go 1.27 from 480 bytes up, which is about where values stop fitting
 // into a keyindex record. Above the last class, the allocator uses whole pages.
 var allocationSizes = [...]int{
 	480, 512, 576, 640, 704, 768, 896, 1024, 1152, 1280, 1408, 1536, 1792, 2048, 2304, 2688, 3072, 3200, 3456, 4096, 4864, 5376, 6144, 6528,
