@@ -9,7 +9,7 @@
  * @property {string} [id] The job in the path.
  * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
  */
-/** @typedef {RequestOptions & Operation & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'label'>} ApiOptions */
+/** @typedef {Omit<RequestOptions, 'timeout' | 'wait'> & {timeout?: number, wait?: number} & Operation & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'label'>} ApiOptions */
 import { Batcher } from './batcher.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, orMissing, TrivetError } from './errors.js';

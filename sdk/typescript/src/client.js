@@ -3,6 +3,7 @@ import { gunzipSync } from 'node:zlib';
 import { Api, apiProperty } from './api.js';
 import { requireNestedValues, requireValues } from './conditions.js';
 import { Config } from './config.js';
+import { milliseconds } from './duration.js';
 import { bytesOf, duration, encodeTxn, encodeValue, itemOf, parse, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
@@ -192,7 +193,7 @@ export class Trivet {
    * Restarts or replaces a key's TTL, and returns its item, or undefined if there is none.
    * @template [T=unknown]
    * @param {string} key
-   * @param {t.IdempotentOptions & {ttl?: number}} [options]
+   * @param {t.IdempotentOptions & {ttl?: t.Duration}} [options]
    * @returns {Promise<t.Item<T> | undefined>}
    */
   async touch(key, options = {}) {
@@ -283,8 +284,8 @@ export class Trivet {
    * @returns {Promise<t.Lock>}
    */
   async lock(name, options = {}) {
-    common(options, 'ttl', 'wait', 'owner');
-    return lock(this.#api, name, withoutNulls(options));
+    const shared = common(options, 'ttl', 'wait', 'owner'), { ttl, wait, owner } = withoutNulls(options);
+    return lock(this.#api, name, { ...shared, ttl: milliseconds('ttl', ttl), wait: milliseconds('wait', wait), owner });
   }
 
   /**
@@ -311,7 +312,7 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique, replace: options.replace || undefined };
+    const body = { ...payload, delay: duration(options.delay || undefined, 'delay'), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique, replace: options.replace || undefined };
     return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, 'delay', 'runAt', 'group', 'unique', 'replace') });
   }
 
@@ -334,13 +335,13 @@ export class Trivet {
    * Enqueues one job per period, however many instances call it, until the signal is aborted. A job's value is the start of its
    * period in Unix milliseconds. It rejects if the client is closed, or if its first requests are refused.
    * @param {string} queue
-   * @param {number} period at least 1000
+   * @param {t.Duration} period at least a second
    * @param {t.EveryOptions} [options]
    * @returns {Promise<void>}
    */
   async every(queue, period, options = {}) {
     refuseUnknown('the options', options, 'signal', 'onError');
-    return every(this, this.#api, queue, period, withoutNulls(options));
+    return every(this, this.#api, queue, milliseconds('period', period), withoutNulls(options));
   }
 
   /**
@@ -353,13 +354,13 @@ export class Trivet {
    */
   async request(method, path, options = {}) {
     if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
-    common(options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard');
+    const { timeout } = common(options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard'), wait = milliseconds('wait', options.wait);
     const write = !/^(GET|HEAD)$/i.test(method);
     if (!write && options.guard !== undefined) throw new TypeError('a read takes no guard');
     requireValues(options.query ?? {}, /^DELETE$/i.test(method) ? 'delete' : undefined);
     if (write) for (const [name, value] of Object.entries(options.headers ?? {})) requireValues({ [name.toLowerCase()]: value });
     if (!path.startsWith('/v1/kv/')) requireNestedValues(options.body); // a key's value is the caller's own document
-    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, write });
+    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, timeout, wait, write });
     if (body.length === 0 || !response?.headers['content-type']?.startsWith('application/json')) return /** @type {T} */ (body);
     return parse((response.headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString());
   }

@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
+import { milliseconds } from './duration.js';
 import { now } from './time.js';
 import { variable } from './variables.js';
 
@@ -63,7 +64,7 @@ export class Config {
     const endpoints = options.endpoints ?? env('ENDPOINTS') ?? (listed ? readText(listed).replace(/#.*/g, '') : defaultEndpoints);
     this.endpoints = String(endpoints).split(/[\s,]+/).filter(Boolean).map((text) => parseEndpoint(text, this.secured));
     if (this.endpoints.length === 0) throw new TypeError('there are no endpoints');
-    this.timeout = options.timeout ?? 10_000;
+    this.timeout = milliseconds('timeout', options.timeout ?? 10_000);
     if (!(this.timeout > 0)) throw new RangeError('the timeout must be positive');
     this.onCall = options.onCall;
     this.traceparent = options.traceparent;

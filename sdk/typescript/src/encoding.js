@@ -1,8 +1,9 @@
-/** @import { Item, Op, Payload, RawItem, Txn } from './types.js' */
+/** @import { Duration, Item, Op, Payload, RawItem, Txn } from './types.js' */
 /** @typedef {(holder: object, name: string, value: unknown) => string | undefined} NumberText Sees each value, parents first, and may give a number its text. */
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
 import { requireNestedValues } from './conditions.js';
+import { milliseconds } from './duration.js';
 
 /** The cluster treats a deeper document as bytes. */
 const maxDepth = 32;
@@ -108,8 +109,11 @@ export function segment(name) {
   return encodeURIComponent(name).replace(/^\.\.?$/, (dots) => '%2E'.repeat(dots.length));
 }
 
-/** @param {number | null | undefined} ms */
-export const duration = (ms) => (ms === undefined || ms === null ? undefined : `${Math.ceil(ms)}ms`);
+/** Returns an option's value as the API expects it. @type {(value: Duration | null | undefined, option?: string) => string | undefined} */
+export function duration(value, option = 'ttl') {
+  const ms = milliseconds(option, value);
+  return ms === undefined ? undefined : `${Math.ceil(ms)}ms`;
+}
 
 /** Checks a transaction or one of its operations, and returns it as the API expects it. @type {<T extends Txn | Op>(part: T) => T} */
 export function encodeTxn(part) {
@@ -117,12 +121,12 @@ export function encodeTxn(part) {
   return withDurations(part);
 }
 
-/** Converts durations from milliseconds to the API's strings. @type {<T extends Txn | Op>(part: T) => T} */
+/** Converts durations to the API's strings. @type {<T extends Txn | Op>(part: T) => T} */
 function withDurations(part) {
   if (typeof part !== 'object' || part === null || 'toJSON' in part) return part;
   const converted = /** @type {Record<string, unknown>} */ ({ ...part });
   for (const [name, value] of Object.entries(converted)) {
-    if (typeof value === 'number' && (name === 'ttl' || name === 'delay' || name === 'visibility')) converted[name] = duration(value);
+    if (name === 'ttl' || name === 'delay' || name === 'visibility') converted[name] = duration(/** @type {Duration} */ (value), name);
     if (Array.isArray(value) && (name === 'then' || name === 'else')) converted[name] = value.map(withDurations);
   }
   return /** @type {never} */ (converted);

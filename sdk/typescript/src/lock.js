@@ -1,6 +1,6 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Attempt } from './member.js' */
-/** @import { Lock, LockOptions } from './types.js' */
+/** @import { Lock } from './types.js' */
 import { randomUUID } from 'node:crypto';
 import { duration, parse, segment } from './encoding.js';
 import { abortedError, closedError, hasCode, TrivetError } from './errors.js';
@@ -20,7 +20,7 @@ const lostError = (name, cause) => new TrivetError({ code: 'lock_lost', detail: 
 
 const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
-/** @type {(api: Api, name: string, options: LockOptions) => Promise<Lock>} */
+/** @type {(api: Api, name: string, options: ApiOptions & {ttl?: number, owner?: string}) => Promise<Lock>} */
 export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, signal }) {
   if (!(ttl >= 1000 && wait >= 0)) throw new RangeError('the TTL must be at least 1000 ms, and the wait must not be negative');
   const path = `/v1/locks/${segment(name)}`, end = now() + wait;

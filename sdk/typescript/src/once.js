@@ -5,8 +5,6 @@ import { TrivetError } from './errors.js';
 import { refuseUnknown } from './options.js';
 
 const defaultTtl = 600_000;
-/** A caller retries after its timeout, so a shorter record protects nothing. Its TTL was probably meant in seconds. */
-const minTtl = 10_000;
 
 /** The record of a request. Every client stores it as `{"request":"<SHA-256 in hex>","result":<JSON>}`. */
 export class OnceRecord {
@@ -21,9 +19,6 @@ export class OnceRecord {
     if (typeof (key ?? '') !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);
     if (typeof content !== 'string' && !ArrayBuffer.isView(content)) {
       throw new TypeError(`the request must be a string or bytes, not ${typeof content}`);
-    }
-    if (ttl && ttl < minTtl) {
-      throw new RangeError(`the ttl of a record is in milliseconds, and must be at least ${minTtl}, not ${ttl}`);
     }
     /** It is undefined if the request has no idempotency key, in which case nothing is stored. */
     this.key = key ? prefix + key : undefined;

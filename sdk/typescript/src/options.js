@@ -1,5 +1,7 @@
-/** @import { ConditionOptions, RequestOptions } from './types.js' */
+/** @import { ApiOptions } from './api.js' */
+/** @import { ConditionOptions } from './types.js' */
 import { requireValues } from './conditions.js';
+import { milliseconds } from './duration.js';
 import { TrivetError } from './errors.js';
 
 /** @type {Set<string>} */
@@ -25,12 +27,12 @@ export function withoutNulls(options) {
   return /** @type {never} */ (Object.fromEntries(Object.entries(options).filter(([, value]) => value !== null)));
 }
 
-/** Checks a call's options, and returns those that any request can have. @type {(options: ConditionOptions, ...own: string[]) => RequestOptions} */
+/** Checks a call's options, and returns those that any request can have. @type {(options: ConditionOptions, ...own: string[]) => ApiOptions} */
 export function common(options, ...own) {
   refuseUnknown('the options', options, ...own, 'timeout', 'signal');
   requireValues(options);
   const { timeout, signal, guard } = withoutNulls(options);
-  return { timeout, signal, guard };
+  return { timeout: milliseconds('timeout', timeout), signal, guard };
 }
 
 /** @type {(revision: number) => Record<string, string>} */
@@ -38,7 +40,7 @@ export const revisionHeader = (revision) => (revision === 0 ? { 'if-none-match':
 
 /**
  * Is `common` for a single write, which may carry the caller's idempotency key instead of using a session.
- * @type {(options: ConditionOptions, ...own: string[]) => RequestOptions}
+ * @type {(options: ConditionOptions, ...own: string[]) => ApiOptions}
  */
 export function forWrite(options, ...own) {
   const request = common(options, ...own, 'guard', 'idempotencyKey');

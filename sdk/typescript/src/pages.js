@@ -2,6 +2,7 @@
 /** @import { Api } from './api.js' */
 /** @import * as t from './types.js' */
 /** @typedef {(check: string) => void} OnCheck */
+import { milliseconds } from './duration.js';
 import { itemOf, segment } from './encoding.js';
 import { common, withoutNulls } from './options.js';
 
@@ -43,7 +44,7 @@ export async function queryPage(api, index, query, onCheck) {
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${segment(index)}/query`, {
     op: 'query',
     subject: index,
-    timeout,
+    timeout: milliseconds('timeout', timeout),
     signal,
     query: { values },
     body,

@@ -1,4 +1,4 @@
-// The package's types. Durations are in milliseconds, except in the bodies of `request`, where they are strings such as "30s".
+// The package's types. The durations in results are milliseconds.
 import type { Trivet } from './client.js';
 import type { TrivetError } from './errors.js';
 
@@ -6,6 +6,10 @@ export * from './index.js';
 
 /** An integer is a bigint if a number would round it. */
 export type Integer = number | bigint;
+
+type DurationPart = `${number}${'ms' | 's' | 'm' | 'h' | 'd' | 'w' | 'y'}`;
+/** A string such as `'15m'` or `'1h30m'`, or a number of milliseconds. */
+export type Duration = number | DurationPart | `${DurationPart}${DurationPart}` | `${number}h${number}m${number}s`;
 
 /** Settings that are left out come from the environment variables of the CLI. */
 export interface Options {
@@ -21,8 +25,8 @@ export interface Options {
   /** The paths of a client certificate and its key. */
   clientCert?: string;
   clientKey?: string;
-  /** The time limit of a call, including retries. The default is 10,000. */
-  timeout?: number;
+  /** The time limit of a call, including retries. The default is 10 seconds. */
+  timeout?: Duration;
   /** Runs after each call, in the caller's async context. An update, a lock or a worker makes several calls. Watches are not reported. */
   onCall?: (call: CallInfo) => void;
   /** Returns the W3C `traceparent` header for a call, if any. It runs in the caller's async context. */
@@ -40,7 +44,7 @@ export interface CallInfo {
   error?: TrivetError;
 }
 
-export interface CallOptions { timeout?: number; signal?: AbortSignal }
+export interface CallOptions { timeout?: Duration; signal?: AbortSignal }
 export interface WriteOptions extends CallOptions {
   /**
    * Applies the write only while this lock is held. A string is the value of a pool's `Trivet-Owner` header, and
@@ -60,7 +64,7 @@ export interface ConditionOptions extends IdempotentOptions {
   ifRevision?: number;
 }
 export interface PutOptions extends ConditionOptions {
-  ttl?: number;
+  ttl?: Duration;
   expiresAt?: Date;
   keepTtl?: boolean;
   /** Makes the key a cache entry, which the cluster deletes when it needs the space. */
@@ -68,7 +72,7 @@ export interface PutOptions extends ConditionOptions {
 }
 export interface UpdateOptions extends WriteOptions {
   /** Applies if the update creates the key. */
-  ttl?: number;
+  ttl?: Duration;
 }
 /**
  * The second argument of an update's function. The update commits only if the pages that were read through it are
@@ -86,8 +90,8 @@ export interface Once {
   key?: string | null;
   /** Describes the request, such as its method, path and body. Another request with the same key is refused. */
   request?: string | Uint8Array | null;
-  /** How long the record is kept. The default is 600,000, which is 10 minutes, and the minimum is 10,000. */
-  ttl?: number;
+  /** How long the record is kept. The default is 10 minutes. */
+  ttl?: Duration;
 }
 export interface OnceOutcome<T = unknown, R = unknown> {
   /** The new value of each key, in order. A missing key may stay `undefined`. */
@@ -99,10 +103,10 @@ export interface OnceOutcome<T = unknown, R = unknown> {
 }
 export type OnceChange<T = unknown, R = unknown> =
   (values: (T | undefined)[], tx: Tx) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
-export interface AddOptions extends IdempotentOptions { min?: Integer; max?: Integer; ttl?: number }
+export interface AddOptions extends IdempotentOptions { min?: Integer; max?: Integer; ttl?: Duration }
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
 export interface EnqueueOptions extends IdempotentOptions {
-  delay?: number;
+  delay?: Duration;
   runAt?: Date;
   group?: string;
   unique?: string;
@@ -115,7 +119,7 @@ export interface RequestOptions extends WriteOptions {
   /** A JSON document, or a Uint8Array that is sent as it is. */
   body?: unknown;
   /** How long the request asks the member to wait. It is added to the timeout. */
-  wait?: number;
+  wait?: Duration;
   /** Sends the request without an identity, because repeating it is harmless. The default for GET and HEAD. */
   repeatable?: boolean;
 }
@@ -168,8 +172,8 @@ export interface Payload { json?: unknown; value?: string; value64?: string }
 export interface RawItem extends Payload {
   key?: string; key64?: string; version: number; create_revision: number; mod_revision: number; evictable?: boolean;
 }
-/** Milliseconds, or a string such as "30s". */
-type Duration = number | string;
+/** The API's JSON may have been built elsewhere, so its durations can be any string. */
+type RawDuration = Duration | string;
 type Key = { key: string } | { key64: string };
 type Range = { prefix: string } | { start: string; end?: string };
 export type Compare = { unchanged: string } | (Key | { prefix: string }) & Payload & {
@@ -180,14 +184,14 @@ export type Compare = { unchanged: string } | (Key | { prefix: string }) & Paylo
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: RawDuration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
-  | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: Duration } & Key)
-  | ({ op: 'touch'; ttl?: Duration } & Key)
+  | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: RawDuration } & Key)
+  | ({ op: 'touch'; ttl?: RawDuration } & Key)
   | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
-  | ({ op: 'enqueue'; queue: string; delay?: Duration; run_at?: Date | string; group?: string; unique?: string; replace?: boolean } & Payload)
+  | ({ op: 'enqueue'; queue: string; delay?: RawDuration; run_at?: Date | string; group?: string; unique?: string; replace?: boolean } & Payload)
   | { op: 'ack' | 'extend'; queue: string; id: string; receipt: string }
-  | { op: 'nack'; queue: string; id: string; receipt: string; delay?: Duration; error?: string; dead?: boolean; refund?: boolean }
+  | { op: 'nack'; queue: string; id: string; receipt: string; delay?: RawDuration; error?: string; dead?: boolean; refund?: boolean }
   | { op: 'retry' | 'delete_job'; queue: string; id: string }
   | { op: 'delete_job'; queue: string; unique: string }
   | ({ op: 'range'; limit?: number; all?: boolean; keys_only?: boolean; count_only?: boolean; sort?: string; order?: 'asc' | 'desc'; revision?: number } & Range)
@@ -219,10 +223,10 @@ export type Update<T = unknown> =
   | { type: 'change'; revision: number; events: WatchEvent<T>[] };
 
 export interface LockOptions extends CallOptions {
-  /** The default is 10,000. */
-  ttl?: number;
+  /** The default is 10 seconds. */
+  ttl?: Duration;
   /** How long to wait for the lock, which may be Infinity. The default is 0. */
-  wait?: number;
+  wait?: Duration;
   owner?: string;
 }
 export interface Lock {
@@ -258,11 +262,11 @@ export interface WorkOptions {
   concurrency?: number;
   /** 0 is unlimited. */
   maxAttempts?: number;
-  visibility?: number;
-  jobTimeout?: number;
-  grace?: number;
-  backoff?: number;
-  maxBackoff?: number;
+  visibility?: Duration;
+  jobTimeout?: Duration;
+  grace?: Duration;
+  backoff?: Duration;
+  maxBackoff?: Duration;
   /** Runs the queue's jobs one at a time and in order, across all workers. */
   ordered?: boolean;
   /** Receives failures of jobs and of the cluster. The default prints them. */

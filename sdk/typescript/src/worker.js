@@ -3,6 +3,7 @@
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
+import { milliseconds } from './duration.js';
 import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
@@ -51,6 +52,11 @@ export class Worker {
   }) {
     if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
     if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= 10_000)) throw new RangeError('the concurrency must be between 1 and 10,000');
+    visibility = milliseconds('visibility', visibility);
+    jobTimeout = milliseconds('jobTimeout', jobTimeout);
+    grace = milliseconds('grace', grace);
+    backoff = milliseconds('backoff', backoff);
+    maxBackoff = milliseconds('maxBackoff', maxBackoff);
     if (!(visibility >= 1000 && jobTimeout > 0 && grace >= 0 && backoff >= 0 && maxBackoff >= backoff)) {
       throw new RangeError('the visibility must be at least 1000 ms, jobTimeout positive, grace not negative, and backoff between 0 and maxBackoff');
     }

@@ -251,9 +251,9 @@ test('a near miss of a variable that the client would use is refused', () => {
     configure({ [`TRIVET_${name}`]: url });
 });
 
-test('a record whose TTL was meant in seconds is refused', async () => {
-  for (const ttl of [600, 3600])
-    await assert.rejects(trivet.updateOnce({ prefix: key, key, ttl }, [key], assert.fail), /in milliseconds/);
+test('a record may have a short TTL', async () => {
+  const once = { prefix: key, key, ttl: 3600 };
+  assert.equal(await trivet.updateOnce(once, [key], (values) => ({ values, result: 7 })), 7);
 });
 
 test('an undefined field of a patch changes nothing', async () => {

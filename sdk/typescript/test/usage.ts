@@ -21,6 +21,12 @@ export async function usage(trivet: Trivet): Promise<number> {
   total += await trivet.update<number>('n', (n = 0) => n + 1);
   const [first = 0] = await trivet.updateMany<number>(['a', 'b'], ([a = 0, b = 0]) => [a - 1, b + 1]);
   await trivet.txn({ then: [{ op: 'put', key: 'n', json: first, ttl: 60_000 }] });
+  await trivet.put('n', 1, { ttl: '1h30m', timeout: '1.5s' });
+  await trivet.put('n', 1, { ttl: `${total}d`, timeout: '500ms' });
+  // @ts-expect-error A duration needs a unit.
+  await trivet.put('n', 1, { ttl: '15' });
+  // @ts-expect-error There is no such unit.
+  await trivet.put('n', 1, { ttl: '15mm' });
   const headers = new Map<string, string>(), guard = headers.get('trivet-owner') ?? 'carts/1=2';
   const once: Once = { prefix: 'requests/', key: headers.get('idempotency-key'), request: Uint8Array.of(1) };
   total += await trivet.updateOnce<number, number>(once, ['n'], ([n = 0]) => ({ values: [n], result: n }), { guard });
