@@ -34,7 +34,7 @@ func storedKeys(t *testing.T, c *client.Client) (keys []string) {
 	return keys
 }
 
-func TestOldSessionsAreSharedDuringADeploymentAndThenMoveEvenIfUnused(t *testing.T) {
+func TestOldSessionsAreSharedWithOlderInstancesUntilMigrateMovesThem(t *testing.T) {
 	longtest.Skip(t)
 	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
 		c, expiry := cluster.Client(), time.Now().Add(40*time.Minute)
@@ -43,17 +43,17 @@ func TestOldSessionsAreSharedDuringADeploymentAndThenMoveEvenIfUnused(t *testing
 		}
 		require.Equal(t, "ann", find(t, s, "active"))
 		require.NoError(t, s.Commit("active", []byte("changed"), expiry))
+		time.Sleep(31 * time.Minute)
+		require.Equal(t, "changed", find(t, s, "active"))
 		require.NoError(t, s.Delete("ended"))
-		synctest.Wait()
-		for token, want := range map[string]string{"active": "changed", "ended": ""} {
+		synctest.Sleep(time.Minute)
+		for token, want := range map[string]string{"active": "changed", "unused": "ann", "ended": ""} {
 			item, err := c.Get(t.Context(), "sessions/"+token)
 			require.NoError(t, err)
 			require.Equal(t, want, string(item.Value), "what an older instance reads")
 		}
 
-		time.Sleep(31 * time.Minute)
-		require.Equal(t, "changed", find(t, s, "active"))
-		time.Sleep(time.Minute)
+		require.NoError(t, s.Migrate(t.Context()))
 		want := []string{"sessions/ended", "sessions/" + name("ended"), "sessions/" + name("active"), "sessions/" + name("unused")}
 		require.ElementsMatch(t, want, storedKeys(t, c))
 		require.Equal(t, "changedann", find(t, s, "active")+find(t, s, "unused")+find(t, s, "ended"))

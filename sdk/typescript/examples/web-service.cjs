@@ -42,7 +42,7 @@ app.get('/price/:id', async ({ params: { id } }, res) => {
 
 // need: rate
 const limiter = rateLimit({
-  store: new RateLimitStore(trivet),
+  store: new RateLimitStore(trivet, { prefix: 'rate/' }),
   windowMs: 600_000,
   limit: 50,
   keyGenerator: (req) => req.params.key,

@@ -2,12 +2,9 @@
 /** @import { Compare } from './types.js' */
 /** @typedef {{totalHits: number, resetTime: Date}} Hits */
 import { describe, hasCode } from './errors.js';
-import { refuseUnknown, warn, withoutNulls } from './options.js';
+import { refuseUnknown, warn } from './options.js';
 import { checkStore, expiryAfter, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
-
-/** The clients that have a store with the default prefix. @type {WeakSet<object>} */
-const defaultPrefixTaken = new WeakSet();
 
 /** A store for express-rate-limit. A key's window starts with its first request, and all instances count in it. */
 export class RateLimitStore {
@@ -16,23 +13,12 @@ export class RateLimitStore {
 
   /**
    * @param {Trivet} trivet
-   * @param {{prefix?: string}} [options] Stores with the same prefix share their counters. Only one store of a client
-   *   can have the default, which is `rate/`.
+   * @param {{prefix: string}} options Stores with the same prefix share their counters, so each limiter needs its own.
    */
-  constructor(trivet, options = {}) {
-    refuseUnknown('the options', options, 'prefix');
-    const { prefix: given } = withoutNulls(options);
-    const prefix = given ?? 'rate/';
-    checkStore(trivet, prefix);
-    if (given === undefined) {
-      // A generated prefix would depend on the order of creation, which can differ between a service's instances.
-      if (defaultPrefixTaken.has(trivet)) {
-        throw new TypeError(
-          "another RateLimitStore has the default prefix, and the two would share their counters: give this one its own, such as { prefix: 'rate/login/' }",
-        );
-      }
-      defaultPrefixTaken.add(trivet);
-    }
+  constructor(trivet, options) {
+    refuseUnknown('the options', options ?? {}, 'prefix');
+    const prefix = options?.prefix;
+    checkStore(trivet, prefix, 'rate/login/');
     this.#trivet = trivet;
     /** @readonly */
     this.prefix = prefix;

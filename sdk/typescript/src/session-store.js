@@ -49,7 +49,7 @@ export class SessionStore extends EventEmitter {
     super();
     refuseUnknown('the options', options, 'prefix', 'ttl', 'owner');
     const { prefix = 'sessions/', ttl = dayMs, owner } = withoutNulls(options);
-    checkStore(trivet, prefix);
+    checkStore(trivet, prefix, 'sessions/shop/');
     if (!(typeof ttl === 'number' && ttl >= 1000)) {
       throw new RangeError('the TTL must be a number of milliseconds, and at least 1000');
     }

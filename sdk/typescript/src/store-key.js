@@ -15,10 +15,10 @@ export function storeKey(prefix, name) {
 /** Returns a fixed expiry time. Unlike a TTL, no outage or restore postpones it. @type {(ms: number) => string} */
 export const expiryAfter = (ms) => new Date(Date.now() + Math.ceil(ms)).toISOString();
 
-/** Checks the arguments that the stores share. @type {(trivet: unknown, prefix: unknown) => void} */
-export function checkStore(trivet, prefix) {
+/** Checks the arguments that the stores share. @type {(trivet: unknown, prefix: unknown, example: string) => void} */
+export function checkStore(trivet, prefix, example) {
   if (typeof Object(trivet).txn !== 'function')
     throw new TypeError('the first argument of a store must be a Trivet client');
   if (typeof prefix !== 'string' || prefix === '')
-    throw new TypeError('the prefix of a store must be a string that is not empty');
+    throw new TypeError(`the store needs a prefix of its own that is not empty, as in { prefix: '${example}' }`);
 }

@@ -253,7 +253,7 @@ describe('the rate limit store', { concurrency: true, timeout: 120_000 }, () => 
   });
 
   test('ends the window after any refund or reset', async () => {
-    const store = new RateLimitStore(trivet, { prefix: null });
+    const store = new RateLimitStore(trivet, { prefix: 'rate/' });
     const name = randomUUID();
     const key = `rate/${name}`;
     store.init({ windowMs: hour });
@@ -273,12 +273,10 @@ describe('the rate limit store', { concurrency: true, timeout: 120_000 }, () => 
     }
   });
 
-  test('lets no two limiters of a client have the default prefix', (t) => {
-    const [first, second] = [new Trivet(), new Trivet()];
-    t.after(() => Promise.all([first.close(), second.close()]));
-    assert.equal(new RateLimitStore(first).prefix, new RateLimitStore(second).prefix);
-    assert.throws(() => new RateLimitStore(first), /share their counters/);
-    for (const prefix of ['rate/login/', 'rate/']) assert.equal(new RateLimitStore(first, { prefix }).prefix, prefix);
+  test('requires a prefix, which stores may share', () => {
+    for (const options of [undefined, {}, { prefix: null }, { prefix: '' }])
+      assert.throws(() => new RateLimitStore(trivet, options), /needs a prefix/);
+    for (const prefix of ['rate/', 'rate/']) assert.equal(new RateLimitStore(trivet, { prefix }).prefix, prefix);
   });
 
   test('admits a key again in the next window', async (t) => {

@@ -46,7 +46,7 @@ async function startSite(t) {
   passport.deserializeUser((user, done) => done(null, user));
   const store = new SessionStore(trivet, { owner: (data) => data.passport?.user });
   const limiter = rateLimit({
-    store: new RateLimitStore(trivet),
+    store: new RateLimitStore(trivet, { prefix: 'rate/' }),
     windowMs: 3_600_000,
     limit: 5,
     skipSuccessfulRequests: true,

@@ -261,7 +261,7 @@ describe('the session store', { timeout: 120_000 }, () => {
 });
 
 test('the rate limit store warns of a window that it lengthens', async () => {
-  new RateLimitStore(trivet).init({ windowMs: 500 });
+  new RateLimitStore(trivet, { prefix: 'rate/' }).init({ windowMs: 500 });
   assert.match(String(await once(process, 'warning')), /500 lasts a second/);
 });
 

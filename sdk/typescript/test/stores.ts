@@ -7,6 +7,8 @@ import { RateLimitStore, SessionStore } from 'trivet-client/express';
 export function middleware(trivet: Trivet): unknown[] {
   // @ts-expect-error The TTL is in milliseconds.
   new SessionStore(trivet, { ttl: '1h' });
+  // @ts-expect-error A limiter needs a prefix.
+  new RateLimitStore(trivet);
   return [
     session({ secret: 'secret', store: new SessionStore(trivet, { owner: (data) => data.user }) }),
     session({
