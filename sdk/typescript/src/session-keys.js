@@ -1,14 +1,24 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, Op, OpResult, Txn, TxnResult } from './types.js' */
+/** @import { Compare, IndexSpec, Op, OpResult, Page, Txn, TxnResult } from './types.js' */
+/** @typedef {Pick<ApiOptions, 'timeout' | 'urgent'>} Turn The options of the requests of one call of `inOrder`. */
+/** @typedef {{key: string, document: unknown}[]} Documents */
 import { apiProperty } from './api.js';
 import { encodeTxn, keyOf } from './encoding.js';
-import { hasCode } from './errors.js';
+import { describe, hasCode } from './errors.js';
+import { warn } from './options.js';
 import { expiryAfter } from './store-key.js';
 import { now } from './time.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
+/** The index has this in place of an owner that was not recorded. No hash equals it. */
+const unrecorded = '?';
+/**
+ * For each client and each key that is being written, a promise that resolves when all those writes have ended.
+ * @type {WeakMap<Trivet, Map<string, Promise<unknown>>>}
+ */
+const pendingWritesOf = new WeakMap();
 
 /**
  * The keys of one session store. They contain session IDs, which are no logins: express-session accepts only a cookie
@@ -20,16 +30,7 @@ const pageSize = 500;
 export class SessionKeys {
   #trivet;
   #prefix;
-  /**
-   * For each key that is being written, a promise that resolves when all those writes have ended.
-   * @type {Map<string, Promise<unknown>>}
-   */
-  #pendingWrites = new Map();
-  /**
-   * The same for the puts that can create a key. One that is applied after a later delete would bring the session back.
-   * @type {Map<string, Promise<unknown>>}
-   */
-  #pendingCreations = new Map();
+  #pendingWrites;
 
   /**
    * @param {Trivet} trivet
@@ -38,6 +39,8 @@ export class SessionKeys {
   constructor(trivet, prefix) {
     this.#trivet = trivet;
     this.#prefix = prefix;
+    this.#pendingWrites = pendingWritesOf.get(trivet) ?? new Map();
+    pendingWritesOf.set(trivet, this.#pendingWrites);
   }
 
   /**
@@ -49,28 +52,55 @@ export class SessionKeys {
   }
 
   /**
-   * Waits for this store's writes of the key first, because a browser follows a redirect before the session is saved.
+   * Calls `write` once the earlier writes of the key have ended, because concurrent requests can overtake each other.
+   * The wait counts toward the client's timeout. `put`, `renew` and `delete` may be called only within `write`.
+   * @type {<T>(key: string, write: (turn: Turn) => Promise<T>) => Promise<T>}
+   */
+  inOrder(key, write) {
+    const api = this.#api;
+    const earlier = this.#pendingWrites.get(key);
+    const deadline = now() + (api?.transport.config.timeout ?? 0);
+    // Only an urgent call can start while the client closes.
+    const written = earlier ? earlier.then(() => write({ urgent: true, timeout: deadline - now() })) : write({});
+    if (earlier) api?.finish(written);
+    const ended = Promise.allSettled([written]).then(() => {
+      if (this.#pendingWrites.get(key) === ended) this.#pendingWrites.delete(key);
+    });
+    this.#pendingWrites.set(key, ended);
+    return written;
+  }
+
+  /**
+   * Waits for the writes of the key first, because a browser follows a redirect before the session is saved.
    * @param {string} key
-   * @returns {Promise<OpResult | undefined>}
    */
   async get(key) {
-    const result = await this.#current(key);
-    return result?.json && this.#owns(result.json) ? result : undefined;
+    await this.#pendingWrites.get(key);
+    return this.current(key);
+  }
+
+  /**
+   * Is `get` without the wait, for use within `inOrder`.
+   * @type {(key: string) => Promise<OpResult | undefined>}
+   */
+  async current(key) {
+    const item = await this.#trivet.get(key);
+    if (!item?.value || !this.#owns(item.value)) return undefined;
+    return { status: 200, json: item.value, mod_revision: item.modRevision, remaining_ms: item.remaining };
   }
 
   /**
    * @param {string} key
    * @param {{data: string}} document
    * @param {{ttl: number, mustExist: boolean}} options
+   * @param {Turn} turn
    */
-  put(key, document, { ttl, mustExist }) {
+  async put(key, document, { ttl, mustExist }, turn) {
     /** @type {Op} */
     const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, expires_at: expiryAfter(ttl) };
-    if (mustExist) return this.#write(key, { if: [exists(key)], then: [put] });
-    const written = this.#api
-      ? this.#write(key, this.#unlessForeign(key, put))
-      : this.#callUnlessForeign(key, () => this.#trivet.txn({ if: [], then: [put] }));
-    return track(this.#pendingCreations, key, written);
+    if (mustExist) await this.#write({ if: [exists(key)], then: [put] }, turn);
+    else if (this.#api) await this.#write(this.#unlessForeign(key, put), turn);
+    else if (await this.#mayWrite(key)) await this.#trivet.txn({ if: [], then: [put] });
   }
 
   /**
@@ -78,26 +108,54 @@ export class SessionKeys {
    * @param {string} key
    * @param {number} ttl
    * @param {OpResult} item the result of `get`
+   * @param {Turn} turn
    * @returns {Promise<boolean>} false if the key has changed since then
    */
-  async renew(key, ttl, { json, mod_revision: revision = 0 }) {
+  async renew(key, ttl, { json, mod_revision: revision = 0 }, turn) {
     /** @type {Txn} */
     const txn = {
       if: [{ key, target: 'mod_revision', op: '==', number: revision }],
       then: [{ op: 'put', key, json, expires_at: expiryAfter(ttl) }],
     };
-    return (await this.#write(key, txn, 'touch')).succeeded;
+    return (await this.#write(txn, turn, 'touch')).succeeded;
   }
 
-  /** @param {string} key */
-  async delete(key) {
-    if (this.#api) await this.#write(key, this.#unlessForeign(key, { op: 'delete', key }), 'delete');
-    else await this.#callUnlessForeign(key, () => this.#trivet.delete(key));
+  /** Reports whether it deleted a document. @type {(key: string, turn: Turn) => Promise<boolean>} */
+  async delete(key, turn) {
+    if (!this.#api) return (await this.#mayWrite(key)) && this.#trivet.delete(key);
+    const { results } = await this.#write(this.#unlessForeign(key, { op: 'delete', key }), turn, 'delete');
+    return Boolean(results[0]?.deleted);
+  }
+
+  /**
+   * Yields the documents that have this owner or no recorded one. A logout must not depend on a permission or on free
+   * space, so it yields all documents if it cannot have an index.
+   * @type {(owner: string) => AsyncGenerator<Documents, void, undefined>}
+   */
+  async *pagesOf(owner) {
+    // The name begins with that of Django's index, so that one permission covers both.
+    const index = `${this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-')}.owners`;
+    try {
+      await this.#createIndex(index);
+    } catch (error) {
+      if (hasCode(error, 'unavailable', 'closed')) throw error;
+      warn(`destroyAllOf reads every session, because it cannot create the index ${index}`, describe(error));
+      return yield* this.pages();
+    }
+    await Promise.all(this.#pendingWrites.values());
+    let after;
+    do {
+      // One query is in key order, so it misses no session whose owner is recorded between two pages.
+      /** @type {Page} */
+      const page = await this.#trivet.queryPage(index, { in: [owner, unrecorded], limit: pageSize, after });
+      yield page.items.flatMap(({ key, value }) => (this.#owns(value) ? { key, document: value } : []));
+      after = page.next;
+    } while (after);
   }
 
   /**
    * Yields the documents that `get` can return. Each page reads the current state.
-   * @returns {AsyncGenerator<{key: string, document: unknown}[], void, undefined>}
+   * @returns {AsyncGenerator<Documents, void, undefined>}
    */
   async *pages() {
     await Promise.all(this.#pendingWrites.values());
@@ -120,6 +178,18 @@ export class SessionKeys {
     }
   }
 
+  /** Creates a lenient index, because a strict one would refuse other values below the prefix. @param {string} name */
+  async #createIndex(name) {
+    /** @type {IndexSpec} */
+    const spec = { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text', default: unrecorded }] };
+    try {
+      await this.#trivet.createIndex(name, { ...spec, strict: false });
+    } catch (error) {
+      if (!hasCode(error, 'index_conflict')) throw error;
+      await this.#trivet.createIndex(name, spec); // this also matches a strict index
+    }
+  }
+
   /** @param {unknown} document */
   #owns(document) {
     return (Object(document).trivet_prefix ?? this.#prefix) === this.#prefix;
@@ -138,30 +208,15 @@ export class SessionKeys {
   /**
    * Guards a plain call of a wrapper by reading first. IDs are random, so no other store creates the key in between.
    * The write fails if the client is closed between the two requests, so the store's calls must finish first.
-   * @type {(key: string, write: () => Promise<unknown>) => Promise<unknown>}
+   * @param {string} key
    */
-  #callUnlessForeign(key, write) {
-    const written = this.#current(key).then((result) => (this.#owns(result?.json) ? write() : undefined));
-    return track(this.#pendingWrites, key, written);
+  async #mayWrite(key) {
+    return this.#owns((await this.#trivet.get(key))?.value);
   }
 
-  /** @type {(key: string) => Promise<OpResult | undefined>} */
-  async #current(key) {
-    await this.#pendingWrites.get(key);
-    const item = await this.#trivet.get(key);
-    return item && { status: 200, json: item.value, mod_revision: item.modRevision, remaining_ms: item.remaining };
-  }
-
-  /** @type {(key: string, txn: Txn, label?: string) => Promise<TxnResult>} */
-  #write(key, txn, label) {
-    const api = this.#api;
-    const creation = this.#pendingCreations.get(key);
-    if (!api || !creation) return track(this.#pendingWrites, key, this.#send(txn, { op: 'txn', label }));
-    // Only an urgent call can start while the client closes.
-    const deadline = now() + api.transport.config.timeout;
-    const written = creation.then(() => this.#send(txn, { urgent: true, timeout: deadline - now(), label }));
-    api.finish(written);
-    return track(this.#pendingWrites, key, written);
+  /** @type {(txn: Txn, turn: Turn, label?: string) => Promise<TxnResult>} */
+  #write(txn, turn, label) {
+    return this.#send(txn, { ...turn, op: 'txn', label });
   }
 
   /** @type {(txn: Txn, options: ApiOptions) => Promise<TxnResult>} */
@@ -169,15 +224,6 @@ export class SessionKeys {
     const request = { ...options, query, body: encodeTxn(txn) };
     return this.#api?.[options.op ? 'operate' : 'json']('POST', '/v1/txn', request) ?? this.#trivet.txn(txn);
   }
-}
-
-/** Adds a write to those that are pending on its key. @type {<T>(pending: Map<string, Promise<unknown>>, key: string, written: Promise<T>) => Promise<T>} */
-function track(pending, key, written) {
-  const all = Promise.allSettled([pending.get(key), written]).then(() => {
-    if (pending.get(key) === all) pending.delete(key);
-  });
-  pending.set(key, all);
-  return written;
 }
 
 /** @type {(key: string) => Compare} */

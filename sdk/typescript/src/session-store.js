@@ -20,6 +20,8 @@ const dayMs = 86_400_000;
 const maxTtlMs = 3650 * dayMs;
 /** A page view extends a session only if that moves its end by more than this share of its lifetime. */
 const slack = 1 / 20;
+/** The recorded owner of a session that has no user. It is text, which a strict index of owners requires. */
+const anonymous = '';
 
 /**
  * A store for express-session. A session ends with its cookie or its logout, and a request that is still running
@@ -87,7 +89,8 @@ export class SessionStore extends EventEmitter {
 
   /** @type {(id: string, callback?: Callback) => Result} */
   destroy(id, callback) {
-    return respond(this.#keys.delete(storeKey(this.#prefix, id)), callback);
+    const ended = this.#delete(storeKey(this.#prefix, id)).then(() => {});
+    return respond(ended, callback);
   }
 
   /**
@@ -120,10 +123,9 @@ export class SessionStore extends EventEmitter {
   }
 
   /**
-   * Ends all sessions of a user, which it finds by reading every session. It rejects if a session contains the ID, but
-   * the option `owner` finds a user in no session.
-   * @param {unknown} owner what the option `owner` returns for those sessions
-   * @returns {Promise<void>}
+   * Ends all sessions of a user, and returns their number. The first call creates an index, and waits until it is ready.
+   * @param {unknown} owner what the option `owner` returned when those sessions were saved
+   * @returns {Promise<number>}
    */
   destroyAllOf(owner) {
     return respond(this.#destroyAllOf(owner));
@@ -160,31 +162,40 @@ export class SessionStore extends EventEmitter {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
     const document = {
-      owner: hashOwner(this.#owner?.(/** @type {S} */ (data))),
+      owner: this.#owner && this.#ownerOf(data),
       // These are JSON text, because a document refuses or changes some of what JSON.stringify accepts.
       data: JSON.stringify(data),
       full_id: key === this.#prefix + id ? undefined : JSON.stringify(id),
     };
-    if (ttl > 0) await this.#keys.put(key, document, { ttl, mustExist: this.#stored.get(data)?.id === id });
-    else await this.#keys.delete(key);
-    this.#stored.set(data, { id, end: Date.now() + ttl });
+    await this.#keys.inOrder(key, async (turn) => {
+      if (ttl > 0) await this.#keys.put(key, document, { ttl, mustExist: this.#stored.get(data)?.id === id }, turn);
+      else await this.#keys.delete(key, turn);
+      this.#stored.set(data, { id, end: Date.now() + ttl });
+    });
   }
 
   /** @type {(id: string, data: Data) => Promise<void>} */
   async #extend(id, data) {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
-    if (ttl <= 0) return this.#keys.delete(key);
-    const stored = this.#stored.get(data);
-    const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
-    if (Math.abs(gain) <= ttl * slack) return;
-    await Promise.resolve(); // express-session sends the headers right after this call
-    if (gain > 0 && keepsOldCookie(id, data)) return;
-    let item = (stored?.id === id && stored.item) || (await this.#keys.get(key));
-    while (item && !(await this.#keys.renew(key, ttl, item))) {
-      item = await this.#keys.get(key);
-      if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) return; // another request has renewed it
-    }
+    if (ttl <= 0) return void (await this.#delete(key));
+    await this.#keys.inOrder(key, async (turn) => {
+      const stored = this.#stored.get(data);
+      const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
+      if (Math.abs(gain) <= ttl * slack) return;
+      await Promise.resolve(); // express-session sends the headers right after this call
+      if (gain > 0 && keepsOldCookie(id, data)) return;
+      let item = (stored?.id === id && stored.item) || (await this.#keys.current(key));
+      while (item && !(await this.#keys.renew(key, ttl, item, turn))) {
+        item = await this.#keys.current(key);
+        if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) return; // another request has renewed it
+      }
+    });
+  }
+
+  /** Reports whether the session existed. @param {string} key */
+  #delete(key) {
+    return this.#keys.inOrder(key, (turn) => this.#keys.delete(key, turn));
   }
 
   /** @param {unknown} owner */
@@ -192,43 +203,22 @@ export class SessionStore extends EventEmitter {
     const hash = hashOwner(owner);
     if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
     if (hash === undefined) throw new TypeError(`the owner is ${owner}`);
-    // An index of the recorded owners would miss the sessions that were saved before the option was set or corrected.
-    let anyOwner = false;
-    let mentioned = false;
-    for await (const page of this.#keys.pages()) {
-      const keys = [];
-      for (const { key, document } of page) {
+    let ended = 0;
+    for await (const page of this.#keys.pagesOf(hash)) {
+      const own = page.filter(({ document }) => {
         const data = sessionOf(document);
-        if (!data) continue;
-        const owners = this.#ownersOf(data, Object(document).owner);
-        if (owners.includes(hash)) keys.push(key);
-        anyOwner ||= owners.length > 0;
-        mentioned ||= !anyOwner && mentions({ ...data, cookie: null }, String(owner));
-      }
-      await Promise.all(keys.map((key) => this.#keys.delete(key)));
+        return data && (Object(document).owner ?? this.#ownerOf(data)) === hash;
+      });
+      ended += (await Promise.all(own.map(({ key }) => this.#delete(key)))).filter(Boolean).length;
     }
-    if (mentioned && !anyOwner) {
-      throw new TypeError(
-        `destroyAllOf ended nothing: a session in ${this.#prefix} contains this ID, but the option owner finds a user in no session, so correct that option`,
-      );
-    }
+    return ended;
   }
 
-  /**
-   * Returns the hashes of a session's user: the one that was recorded with it, and the one that its data has now.
-   * @type {(data: Data, recorded: string | undefined) => string[]}
-   */
-  #ownersOf(data, recorded) {
-    let current;
-    try {
-      const passportUser = Object(data).passport?.user;
-      current = hashOwner(
-        this.#owner?.(/** @type {S} */ (data)) ?? (typeof passportUser === 'object' ? passportUser?.id : passportUser),
-      );
-    } catch (error) {
-      if (!recorded) throw error; // otherwise the function may just need the objects that the session was saved from
-    }
-    return [recorded, current].flatMap((hash) => hash ?? []);
+  /** Returns the hash of the user that the option `owner` finds, or else of Passport's user. @param {Data} data */
+  #ownerOf(data) {
+    const user = Object(data).passport?.user;
+    const passportId = [user?.id, user].find((id) => id !== undefined && isId(id));
+    return hashOwner(this.#owner?.(/** @type {S} */ (data)) ?? passportId) ?? anonymous;
   }
 
   /** Yields the sessions in pages, and skips other data below the prefix. */
@@ -258,7 +248,7 @@ export class SessionStore extends EventEmitter {
   }
 
   async #clear() {
-    for await (const page of this.#pages()) await Promise.all(page.map(({ key }) => this.#keys.delete(key)));
+    for await (const page of this.#pages()) await Promise.all(page.map(({ key }) => this.#delete(key)));
   }
 
   /**
@@ -291,12 +281,6 @@ function sessionOf(document) {
   }
 }
 
-/** Reports whether an ID is among the values of a session, at any depth. @type {(value: unknown, id: string) => boolean} */
-function mentions(value, id) {
-  if (typeof value !== 'object') return String(value) === id;
-  return Object.values(value ?? {}).some((part) => mentions(part, id));
-}
-
 /**
  * Reports whether a response leaves the browser's cookie to expire as before, as it does without the option `rolling`.
  * @type {(id: string, data: Data) => boolean}
@@ -313,10 +297,15 @@ function keepsOldCookie(id, data) {
  */
 function hashOwner(id) {
   if (id === undefined || id === null) return undefined;
-  if (typeof id === 'object' && /^\[object \w+\]$/.test(String(id))) {
-    throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
-  }
+  if (!isId(id)) throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
   return digest(String(id));
+}
+
+/** An object is an ID only if it has a text of its own, as MongoDB's IDs do. @param {unknown} value */
+function isId(value) {
+  return (
+    typeof value !== 'object' || (typeof value?.toString === 'function' && !/^\[object \w+\]$/.test(String(value)))
+  );
 }
 
 /**

@@ -10,7 +10,7 @@ import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
 import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet } from '../src/index.js';
-import { listen } from './site.js';
+import { dropIndex, listen } from './site.js';
 
 const hour = 3_600_000;
 const trivet = new Trivet({ timeout: 60_000 });
@@ -143,7 +143,8 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test('logs one user out everywhere', async (t) => {
-    const { login, me, store } = await site(t);
+    const { login, me, store, prefix } = await site(t);
+    t.after(() => dropIndex(trivet, prefix));
     const long = `${'x'.repeat(2000)}\ud83d`;
     const others = [await login('bob'), await login(70)];
     const own = [await login(7), await login('7'), await login(long)];
@@ -153,7 +154,7 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
         (_, i) => new Promise((resolve) => store.set(`s${i}`, { cookie: {}, user: 7 }, resolve)),
       ),
     );
-    for (const owner of [7, long, 'nobody']) await store.destroyAllOf(owner);
+    assert.deepEqual(await Promise.all([7, long, 'nobody'].map((owner) => store.destroyAllOf(owner))), [152, 1, 0]);
     assert.deepEqual(await Promise.all([...others, ...own].map(me)), ['bob', 70, null, null, null]);
     for (const owner of [undefined, null, { id: 7 }]) await assert.rejects(store.destroyAllOf(owner), TypeError);
     await assert.rejects(

@@ -7,7 +7,7 @@ import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet, TrivetError } from '../src/index.js';
 import { digest } from '../src/store-key.js';
 import { Transport } from '../src/transport.js';
-import { setQuota } from './site.js';
+import { dropIndex, indexOf, setQuota } from './site.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
@@ -20,6 +20,7 @@ function open(t, { prefix = `${randomUUID()}/`, ...options } = {}) {
   const calls = [];
   const client = new Trivet({ timeout: 60_000, onCall: (call) => calls.push(call), ...options });
   t.after(() => client.close());
+  t.after(() => dropIndex(trivet, prefix));
   return { store: new SessionStore(client, { prefix, owner: (data) => data.user }), client, calls, prefix };
 }
 
@@ -79,26 +80,89 @@ describe('the session store', { timeout: 120_000 }, () => {
     }
   });
 
-  test('logs a user out of sessions that have no recorded owner, or a wrong one', async (t) => {
+  /** Stores five sessions of ann, in each form that a release writes, and other data. */
+  async function fill(store, prefix) {
+    const old = (id, data, owner) =>
+      trivet.put(prefix + id, { trivet_prefix: prefix, owner, data: JSON.stringify({ cookie: {}, ...data }) });
+    await Promise.all([
+      trivet.put(`${prefix}number`, { data: '7' }),
+      old('recorded', ann, digest('ann')),
+      old('old passport', { passport: { user: 'ann' } }),
+      old('kept 1', { views: 'ann', passport: { user: { id: {} } } }),
+      new SessionStore(trivet, { prefix }).set('before the option', { ...ann }),
+      store.set('passport', { cookie: {}, passport: { user: { id: 'ann' } } }),
+      store.set('new', { ...ann }),
+      store.set('kept 2', { cookie: {}, user: 'bob', friend: 'ann' }),
+      store.set('kept 3', { cookie: {}, views: 'ann', passport: { user: Object.create(null) } }),
+    ]);
+  }
+
+  async function assertLogsOut(store) {
+    assert.deepEqual([await store.destroyAllOf('ann'), await store.destroyAllOf('ann')], [5, 0]);
+    assert.deepEqual(await store.ids(), ['kept 1', 'kept 2', 'kept 3']);
+  }
+
+  test('logs a user out of the sessions of every release, stored before or after the index', async (t) => {
     const { store, prefix } = open(t);
     await trivet.put(`${prefix}text`, Buffer.from('not JSON'));
-    await trivet.put(`${prefix}number`, { owner: 7 });
-    await new SessionStore(trivet, { prefix }).set('before the option', { ...ann });
-    await new SessionStore(trivet, { prefix, owner: () => 'wrong' }).set('before its correction', { ...ann });
-    await store.set('passport', { cookie: {}, passport: { user: 'ann' } });
-    await store.set('passport object', { cookie: {}, passport: { user: { id: 'ann' } } });
-    await store.set('kept', { cookie: {}, user: 'bob', friend: 'ann' });
-    await store.destroyAllOf('ann');
-    assert.deepEqual(await store.ids(), ['kept']);
+    for (let round = 0; round < 2; round++) {
+      await fill(store, prefix);
+      await assertLogsOut(store);
+    }
   });
 
-  test('fails a logout everywhere only if the option owner seems to read the wrong field', async (t) => {
-    const { store } = open(t);
-    await store.set('a', { cookie: {}, account: { id: 7 } });
-    await assert.rejects(store.destroyAllOf(7), /correct that option/);
-    await store.destroyAllOf(8);
-    await store.set('b', { ...ann });
-    await store.destroyAllOf(7);
+  test('reads only the sessions of the user, even with a strict index', async (t) => {
+    for (const strict of [undefined, true]) {
+      const { store, client, prefix } = open(t);
+      const fields = [{ field: '/owner', type: 'text', default: '?' }];
+      if (strict) await trivet.createIndex(indexOf(prefix), { prefix, fields, strict });
+      const users = ['ann', 'bob', undefined];
+      await Promise.all(users.map((user) => store.set(`of ${user}`, { cookie: {}, user })));
+      const [query, txn] = ['queryPage', 'txn'].map((name) => t.mock.method(client, name).mock);
+      assert.equal(await store.destroyAllOf('ann'), 1);
+      const pages = await Promise.all(query.calls.map(({ result }) => result));
+      assert.deepEqual([pages.map(({ items }) => items.length), txn.callCount()], [[1], 0]);
+    }
+  });
+
+  test('logs a user out without the permission or the room for an index', async (t) => {
+    for (const lacksRoom of [false, true]) {
+      const prefix = `${randomUUID()}/`;
+      const grant = { name: 'web', rules: [{ keys: prefix, right: 'write' }] };
+      const { token } = await trivet.request('POST', '/v1/tokens', { body: grant, repeatable: true });
+      const { store } = open(t, lacksRoom ? { prefix } : { prefix, token });
+      await fill(store, prefix);
+      if (lacksRoom) await setQuota(trivet, prefix, 1, { indexes: true });
+      const warning = t.mock.method(process, 'emitWarning').mock;
+      await assertLogsOut(store);
+      assert.match(warning.calls[0].arguments[0], /reads every session/);
+      warning.restore();
+    }
+  });
+
+  test('applies the writes of a session in the order of their calls', async (t) => {
+    const { store, client, prefix } = open(t);
+    const other = new SessionStore(client, { prefix });
+    const cookie = (hours) => ({ originalMaxAge: hours * 3_600_000 });
+    await store.set('a', { cookie: cookie(1) });
+    const loaded = await store.get('a');
+    const sent = t.mock.method(Transport.prototype, 'send').mock;
+    const writes = [
+      store.set('a', Object.assign(loaded, { n: 1, large: 'x'.repeat(500_000) })),
+      store.touch('a', { cookie: cookie(2) }),
+      other.set('a', Object.assign(loaded, { n: 2, large: '', cookie: cookie(3) })),
+    ];
+    loaded.n = 3;
+    await writes[0];
+    assert.equal(sent.calls.filter((call) => call.arguments[0].write).length, 1);
+    await Promise.all(writes);
+    const { remaining } = await trivet.get(`${prefix}a`);
+    assert.deepEqual([(await store.get('a')).n, Math.round(remaining / 3_600_000)], [2, 3]);
+
+    const created = { ...ann };
+    await Promise.all([store.set('b', created), store.destroy('b'), store.set('b', created)]);
+    await Promise.all([store.destroy('a'), store.set('a', { ...ann })]);
+    assert.deepEqual([await store.get('a'), await store.get('b')], [ann, null]);
   });
 
   test('gives sessions and windows an end that no outage postpones', async (t) => {
@@ -142,14 +206,14 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.equal(await store.get('a'), null);
   });
 
-  test('sends concurrent writes in one request, in which the last of a session wins', async (t) => {
+  test('sends concurrent writes of different sessions in one request', async (t) => {
     const { store } = open(t);
     const sent = t.mock.method(Transport.prototype, 'send').mock;
     await Promise.all(['a', 'b'].map((id) => store.set(id, { ...ann })));
     const ids = ['a', 'b', 'a'];
     const loaded = await Promise.all(ids.map((id) => store.get(id)));
     await Promise.all(ids.map((id, n) => store.set(id, Object.assign(loaded[n], { n }))));
-    assert.equal(sent.calls.filter((call) => call.arguments[0].path !== '/v1/sessions').length, 3);
+    assert.equal(sent.calls.filter((call) => call.arguments[0].path !== '/v1/sessions').length, 4);
     assert.deepEqual([(await store.get('a')).n, (await store.get('b')).n], [2, 1]);
   });
 

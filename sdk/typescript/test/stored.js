@@ -16,7 +16,7 @@ if (action === 'write') {
   for (const id of ids) await promisify(store.set.bind(store))(id, { cookie, user: 'ann', cart: ['mug'] });
 } else {
   for (const id of ids) assert.deepEqual((await get(id))?.cart, ['mug'], id);
-  await store.destroyAllOf('ann');
+  assert.equal(await store.destroyAllOf('ann'), ids.length);
   for (const id of ids) assert.ok(!(await get(id)), `${id} has survived a logout everywhere`);
 }
 
