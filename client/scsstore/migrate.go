@@ -4,21 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
-	"time"
 
 	"trivet/client"
 )
 
-// migrationInterval is the time before a store's first migration, and between later ones. Until the first, a rolling
-// deployment can still have instances that find sessions only under their old keys.
-const migrationInterval = 30 * time.Minute
-
 // Migrate moves the sessions that releases before 0.10 stored, whose keys contain their tokens, to hashed keys. It is
 // safe while the sessions are in use, and can be repeated after an error. Instances of those releases cannot find a
 // session that has moved.
-//
-// A store that is in use calls Migrate in the background every 30 minutes.
 func (s *Store) Migrate(ctx context.Context) error {
 	move := func(item client.Item) error {
 		if token, ok := s.oldToken(item.Key); ok {
@@ -31,21 +23,6 @@ func (s *Store) Migrate(ctx context.Context) error {
 		return err
 	}
 	return s.scan(ctx, "sha256<", afterNames, false, move)
-}
-
-// migrateIfDue starts a migration, which ends by the time of the next one, or when the client is closed.
-func (s *Store) migrateIfDue() {
-	due := s.nextMigration.Load()
-	if time.Now().Before(*due) || !s.nextMigration.CompareAndSwap(due, new(time.Now().Add(migrationInterval))) {
-		return
-	}
-	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), migrationInterval)
-		defer cancel()
-		if err := s.Migrate(ctx); err != nil && !errors.Is(err, client.ErrClosed) {
-			slog.Warn("scsstore: some sessions have not moved to hashed keys, and will be tried again", "prefix", s.prefix, "error", err)
-		}
-	}()
 }
 
 // move gives a session its hashed key, and keeps its data and its expiry time.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"trivet/client"
@@ -23,17 +22,13 @@ type Store struct {
 	client *client.Client
 	prefix string
 	listed listings
-
-	nextMigration atomic.Pointer[time.Time]
 }
 
 // New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold only
 // sessions, and the client's token must be able to write it. Stores with different prefixes cannot reach each other's
 // sessions, even if one prefix begins with the other, as long as scs generates the tokens.
 func New(c *client.Client, prefix string) *Store {
-	s := &Store{client: c, prefix: cmp.Or(prefix, "sessions/"), listed: listings{bySCSHash: map[string]listing{}}}
-	s.nextMigration.Store(new(time.Now().Add(migrationInterval)))
-	return s
+	return &Store{client: c, prefix: cmp.Or(prefix, "sessions/"), listed: listings{bySCSHash: map[string]listing{}}}
 }
 
 // FindCtx returns a session's data. A token that is unknown, expired, deleted or malformed is not found.
@@ -41,7 +36,6 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	if len(token) > maxTokenBytes { // the token comes from a cookie, so it can be anything
 		return nil, false, nil
 	}
-	s.migrateIfDue()
 	session, old, err := s.read(ctx, s.key(token), s.oldKey(token))
 	if !session.Found {
 		session = old
