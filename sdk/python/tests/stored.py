@@ -35,7 +35,7 @@ else:
     with trivet.Client() as client:
         assert key not in repr(list(client.list("sessions/"))), "the cookie is still a key"
     assert SessionStore(key)["cart"] == ["mug"]
-    SessionStore().delete_all_of("7")
+    assert SessionStore().delete_all_of("7") == 1
     assert not SessionStore().exists(key), "the session has survived a logout everywhere"
 
 

@@ -398,15 +398,16 @@ class SessionTest(BackendTest):
         self.assertEqual(self.open(cycled.session_key).get("_auth_user_id"), "3")
         self.assertRaises(CreateError, self.open(keys[0]).save, must_create=True)
 
-    def test_unused_old_sessions_move_by_themselves_and_other_data_stays(self) -> None:
+    def test_old_sessions_move_only_on_request_and_other_data_stays(self) -> None:
         keys = [self.old_login("7") for _ in range(5)]
         others = {"e" * 32: {"data": '{"cookie":{}}'}, "shop/" + "d" * 32: {"data": "signed"}, "other-value": b"x"}
         for name, value in others.items():
             self.client.put(self.prefix + name, value, ttl=7200)
-        _session_keys._next_migrations[self.prefix] = 0
+        self.assertEqual(self.open(keys[0]).get("_auth_user_id"), "7")
+        self.assertTrue(all(self.client.get_many(self.prefix + key for key in keys)))
         with mock.patch.object(_session_keys, "_LISTED_AT_ONCE", 2):
-            self.open().exists("another-visitor")
-            until(lambda: not any(self.client.get_many(self.prefix + key for key in keys)))
+            self.open().clear_expired()
+        self.assertFalse(any(self.client.get_many(self.prefix + key for key in keys)))
         self.assertEqual([self.open(key).get("_auth_user_id") for key in keys], ["7"] * 5)
         self.assertTrue(all(self.client.get_many(self.prefix + name for name in others)))
         self.assertEqual((self.remaining(), sum(self.have_fixed_ends())), ([2] * 8, 5))
@@ -438,17 +439,24 @@ class SessionTest(BackendTest):
                         self.assertIsNone(self.client.get(self.prefix + key))
             self.close_clients()
 
-    def test_a_logout_everywhere_ignores_other_values_and_fails_for_logins_that_it_cannot_find(self) -> None:
+    def test_a_logout_everywhere_ignores_other_values_and_anonymous_sessions(self) -> None:
         self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
         self.client.put(self.prefix + "text", b"not JSON")
         self.client.put(self.prefix + "number", {"owner": 7})
         session = self.open()
-        session.update({"account": {"id": 7}})
+        session.update({"cart": {"mug": 7}})
         session.save()
-        self.assertRaisesRegex(LookupError, "django.contrib.auth", session.delete_all_of, 7)
-        session.delete_all_of(8)
-        self.login("9")
-        session.delete_all_of(7)
+        self.assertEqual((session.delete_all_of(7), session.exists(session.session_key)), (0, True))
+
+    def test_a_logout_everywhere_uses_an_existing_index_of_either_kind(self) -> None:
+        index = self.prefix[:-1]
+        for strict in (True, False):
+            self.client.create_index(
+                index, prefix=self.prefix, fields=[{"field": "/owner", "type": "text"}], strict=strict
+            )
+            self.login("7")
+            self.assertEqual(self.open().delete_all_of(7), 1)
+            self.client.request("DELETE", f"/v1/indexes/{index}")
 
     def test_ends_with_its_cookie(self) -> None:
         session = self.login("7")
@@ -472,7 +480,7 @@ class SessionTest(BackendTest):
         self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
         sessions = [self.login(user) for user in ("7", "7", "7", "70", "\ud83d" * 2000)]
         with mock.patch("trivet.django.sessions._DELETED_AT_ONCE", 2):
-            self.open().delete_all_of(7)
+            self.assertEqual(self.open().delete_all_of(7), 3)
         self.assertEqual(
             [session.exists(session.session_key) for session in sessions], [False, False, False, True, True]
         )

@@ -5,27 +5,19 @@ A key contains a hash of the session's ID, because the ID is the whole cookie. A
 
 import hashlib
 import re
-import threading
-from time import monotonic
 from typing import Any
 
 from .._calls import Calls
-from .._errors import TrivetError, log
-from .._runtime import TICK, run
+from .._errors import TrivetError
+from .._runtime import TICK
 from .._values import key_of
-from ._clients import Operation, blocking_client, expiring, missing, read, unchanged
+from ._clients import Operation, expiring, missing, read, unchanged
 
 SESSION_ID = re.compile("[0-9A-Za-z_-]{8,256}")
 _HASH_MARK = "sha256;"  # no ID contains a semicolon, so no listed name is a valid cookie
 _AFTER_HASHES = "sha256<"
 _LISTED_AT_ONCE = 1000
 _MOVE_ATTEMPTS = 100
-# The time before a process's first migration, and between later ones. Until the first, a rolling deployment can still
-# have instances that find sessions only under their old keys.
-_MIGRATION_INTERVAL_SECONDS = 1800
-
-# For each prefix, when this process starts its next migration.
-_next_migrations: dict[str, float] = {}
 
 
 def hashed_name(session_id: str) -> str:
@@ -38,29 +30,15 @@ def signed_data(document: object) -> str | None:
     return data if isinstance(data, str) and not data.startswith("{") else None
 
 
-def migrate_if_due(prefix: str) -> None:
-    """Starts a migration in a thread, which may end with the process at any point."""
-    if monotonic() >= _next_migrations.setdefault(prefix, monotonic() + _MIGRATION_INTERVAL_SECONDS):
-        _next_migrations[prefix] = monotonic() + _MIGRATION_INTERVAL_SECONDS
-        threading.Thread(target=_migrate_or_warn, args=[prefix], name="trivet-session-migration", daemon=True).start()
-
-
-def _migrate_or_warn(prefix: str) -> None:
-    try:
-        run(migrate(blocking_client(), prefix))
-    except TrivetError as error:
-        log.warning("some sessions in %s have not moved to hashed keys, and will be tried again: %s", prefix, error)
-
-
 async def migrate(trivet: Calls, prefix: str) -> None:
     """Moves every session that has an old key. It is safe while the sessions are in use."""
     for start, end in ((prefix, prefix + _HASH_MARK), (prefix + _AFTER_HASHES, prefix[:-1] + "0")):
-        for name in await names(trivet, prefix, start, end):
+        for name in await _names(trivet, prefix, start, end):
             if SESSION_ID.fullmatch(name):
                 await _move(trivet, prefix + name, prefix + hashed_name(name))
 
 
-async def names(trivet: Calls, prefix: str, start: str, end: str) -> list[str]:
+async def _names(trivet: Calls, prefix: str, start: str, end: str) -> list[str]:
     """Returns the keys of a range, without the prefix. It skips those of an application with a longer prefix."""
     found = []
     page: dict[str, Any] = {"more": True}

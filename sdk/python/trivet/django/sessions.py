@@ -13,9 +13,10 @@ from django.contrib.sessions.backends.base import VALID_KEY_CHARS, CreateError, 
 from django.utils.crypto import get_random_string
 
 from .._calls import Calls
+from .._errors import TrivetError
 from .._runtime import run
 from ._clients import Operation, async_client, blocking_client, checked_prefix, exists, expiring, missing, read
-from ._session_keys import SESSION_ID, hashed_name, migrate, migrate_if_due, names, signed_data
+from ._session_keys import SESSION_ID, hashed_name, migrate, signed_data
 
 __all__ = ["SessionStore"]
 
@@ -49,12 +50,6 @@ def _keys_to_try(session_key: str) -> list[str]:
     """
     key = _prefix() + hashed_name(session_key)
     return [key, _prefix() + session_key, key]
-
-
-def _mentions(value: object, text: str) -> bool:
-    if isinstance(value, dict):
-        value = list(value.values())
-    return any(_mentions(part, text) for part in value) if isinstance(value, list) else str(value) == text
 
 
 class SessionStore(SessionBase):
@@ -104,23 +99,22 @@ class SessionStore(SessionBase):
         await self._delete(async_client(), session_key)
 
     @classmethod
-    def delete_all_of(cls, user_id: object) -> None:
-        """Logs a user out everywhere, given its primary key.
+    def delete_all_of(cls, user_id: object) -> int:
+        """Logs a user of `django.contrib.auth` out everywhere, given its primary key, and returns the number of sessions.
 
-        The first call creates an index that is named for the prefix, such as `sessions`. It raises `LookupError`
-        if the ID is in a session, but no session has a login of `django.contrib.auth`.
+        The first call creates an index that is named for the prefix, such as `sessions`, and waits until it is ready.
         """
-        run(cls._delete_all_of(blocking_client(), user_id))
+        return run(cls._delete_all_of(blocking_client(), user_id))
 
     @classmethod
-    async def adelete_all_of(cls, user_id: object) -> None:
-        await cls._delete_all_of(async_client(), user_id)
+    async def adelete_all_of(cls, user_id: object) -> int:
+        return await cls._delete_all_of(async_client(), user_id)
 
     @classmethod
     def clear_expired(cls) -> None:
         """Moves the sessions of releases before 0.10 to hashed keys. The cluster itself deletes expired sessions.
 
-        `manage.py clearsessions` calls this. A process that serves sessions also moves them, every 30 minutes.
+        `manage.py clearsessions` calls this. Instances of those releases cannot find a session that has moved.
         """
         run(migrate(blocking_client(), _prefix()))
 
@@ -135,7 +129,6 @@ class SessionStore(SessionBase):
     async def _read(self, trivet: Calls, session_key: str | None) -> str | None:
         if not self._validate_session_key(session_key):
             return None
-        migrate_if_due(_prefix())
         return signed_data(await _get(trivet, hashed_name(str(session_key)), str(session_key)))
 
     async def _load(self, trivet: Calls) -> dict[str, Any]:
@@ -220,31 +213,29 @@ class SessionStore(SessionBase):
                 return
 
     @classmethod
-    async def _delete_all_of(cls, trivet: Calls, user_id: object) -> None:
+    async def _delete_all_of(cls, trivet: Calls, user_id: object) -> int:
         owner = _owner(user_id)
         if owner is None or hasattr(user_id, "pk"):
             raise TypeError(f"a user's primary key is needed, not {type(user_id).__name__}")
         index = re.sub(r"^\.|[^0-9A-Za-z._-]", "-", _prefix()[:-1])
-        # A strict index would refuse any other value below the prefix.
-        await trivet.create_index(index, prefix=_prefix(), fields=[{"field": "/owner", "type": "text"}], strict=False)
-        found = False
+        await _create_index(trivet, index)
+        ended = 0
         # Each search starts over, so that it also finds a session whose key has changed meanwhile.
         while keys := await _find_sessions(trivet, index, owner):
-            await trivet.txn(then=[{"op": "delete", "key": key} for key in keys])
-            found = True
-        if not found and user_id != "" and not (await trivet.query_page(index, limit=1)).items:
-            await cls._refuse_other_logins(trivet, str(user_id))
+            deletes = await trivet.txn(then=[{"op": "delete", "key": key} for key in keys])
+            ended += sum(result["deleted"] for result in deletes.results)
+        return ended
 
-    @classmethod
-    async def _refuse_other_logins(cls, trivet: Calls, user_id: str) -> None:
-        """Detects a site that keeps its users' IDs in a field of its own, where the index cannot find them."""
-        for name in await names(trivet, _prefix(), _prefix(), _prefix()[:-1] + "0"):
-            data = signed_data(await _get(trivet, name))
-            if data and _mentions(cls().decode(data), user_id):
-                raise LookupError(
-                    f"no session was ended: one contains this ID, but none has a user in {_USER}. "
-                    "Log users in with django.contrib.auth.login, or store their IDs in that field"
-                )
+
+async def _create_index(trivet: Calls, index: str) -> None:
+    """Creates a lenient index, because a strict one would refuse other values below the prefix."""
+    fields: list[Operation] = [{"field": "/owner", "type": "text"}]
+    try:
+        await trivet.create_index(index, prefix=_prefix(), fields=fields, strict=False)
+    except TrivetError as error:
+        if error.code != "index_conflict":
+            raise
+        await trivet.create_index(index, prefix=_prefix(), fields=fields)  # this also matches a strict index
 
 
 async def _find_sessions(trivet: Calls, index: str, owner: str) -> list[str]:
