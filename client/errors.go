@@ -249,6 +249,9 @@ type Error struct {
 	// job_lost, not_a_document (from a View), local_failure (for example, the caller's reader or writer
 	// failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed or timeout.
 	Code string
+	// Subcode distinguishes some errors of one code, such as the too_large of a value (value_size). It is usually
+	// empty.
+	Subcode string
 	// Status is the HTTP status code of the response, or the one that corresponds to Code for an operation in a
 	// batch or a Cache miss. It is 0 if there was no response.
 	Status int
@@ -354,7 +357,7 @@ func (f foreignError) As(target any) bool { return errors.As(f.error, target) }
 
 // notFoundAs gives a not_found error a specific code, unless the member does not know the route.
 func notFoundAs(code string, err error) error {
-	if e, ok := err.(*Error); ok && e.Code == "not_found" && !strings.HasPrefix(e.Detail, "no such path") {
+	if e, ok := err.(*Error); ok && e.Code == "not_found" && e.Subcode != trivetpb.SubcodeUnknownPath {
 		e.Code = code
 	}
 	return err

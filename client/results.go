@@ -344,7 +344,7 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 	info := p.Cause().Info()
 	e := r.newError(!p.Unknown)
-	e.Code, e.Status, e.Detail, e.Retryable, e.Node = info.Name, info.Status, p.Detail, info.Retryable, node
+	e.Code, e.Subcode, e.Status, e.Detail, e.Retryable, e.Node = info.Name, p.Subcode, info.Status, p.Detail, info.Retryable, node
 	if e.Detail == "" && p.Code != trivetpb.Code_PRECONDITION_FAILED {
 		e.Detail = info.Title
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,11 +230,8 @@ func (s *session) sinceContact() time.Duration {
 	return max(time.Since(s.contact), time.Now().Round(0).Sub(s.contact.Round(0)))
 }
 
-// resultCacheFull reports whether a write was rejected because its session's result cache is full. It must
-// match the detail, because the same code reports full queues, for which a new session would not help.
-func (e *Error) resultCacheFull() bool {
-	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
-}
+// resultCacheFull reports whether a write was rejected because its session's result cache is full.
+func (e *Error) resultCacheFull() bool { return e.Subcode == trivetpb.SubcodeSessionFull }
 
 // noteCacheFull records that a call was rejected because the session's result cache is full. It reports whether
 // the session is full for good, meaning that acks cannot free space: a seq is held, or the call was already

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -19,19 +20,25 @@ import (
 	"trivet/trivettest"
 )
 
-// matchedTexts are the error details that released clients recognize by their wording. If a test of one fails,
-// restore the member's wording: those clients cannot change. In a text, … stands for anything.
+// matchedTexts are the errors that have a subcode. The clients of release 0.10 recognize them by their details. If
+// a test of one fails, restore the member's wording: those clients cannot change. In a text, … stands for anything.
 var matchedTexts = []struct {
-	code, text string
-	provoke    func(provoker) provoked
+	code, subcode, text string
+	provoke             func(provoker) provoked
 }{
-	{"not_found", "no such path…", func(p provoker) provoked {
+	{"not_found", "unknown_path", "no such path…", func(p provoker) provoked {
 		return p.send("GET", "/v1/queues/q/unknown", "", nil)
 	}},
-	{"too_large", "…the value has…", func(p provoker) provoked {
+	{"too_large", "value_size", "…the value has…", func(p provoker) provoked {
 		return p.batch(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("k"), Value: make([]byte, store.DefaultMaxValueBytes+1)}}})
 	}},
-	{"overloaded", "the answers of session …", func(p provoker) (r provoked) {
+	{"too_large", "value_size", "…the value has…", func(p provoker) provoked {
+		return p.send("PUT", "/v1/kv/k", strings.Repeat("v", store.DefaultMaxValueBytes+1), nil)
+	}},
+	{"too_large", "value_size", "…the value has…", func(p provoker) provoked {
+		return p.send("POST", "/v1/txn", `{"then":[{"op":"put","key":"k","value":"`+strings.Repeat("v", store.DefaultMaxValueBytes+1)+`"}]}`, nil)
+	}},
+	{"overloaded", "session_full", "the answers of session …", func(p provoker) (r provoked) {
 		p.send("PUT", "/v1/kv/large", strings.Repeat("v", store.DefaultMaxValueBytes), nil)
 		session := p.openSession()
 		for seq := range store.MaxSessionAnswerBytes / store.DefaultMaxValueBytes {
@@ -39,7 +46,7 @@ var matchedTexts = []struct {
 		}
 		return r
 	}},
-	{"bad_request", "…was acknowledged…", func(p provoker) provoked {
+	{"bad_request", "seq_acknowledged", "…was acknowledged…", func(p provoker) provoked {
 		session := p.openSession()
 		p.send("PUT", "/v1/kv/k", "", session(2, 1))
 		r := p.send("PUT", "/v1/kv/k", "", session(1, 0))
@@ -48,42 +55,45 @@ var matchedTexts = []struct {
 	}},
 }
 
-func TestErrorTextsThatClientsMatchAreUnchanged(t *testing.T) {
+func TestErrorsThatClientsRecognizeHaveTheirSubcodesAndTextsOnEveryMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := provoker{t, trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())}
-		for _, want := range matchedTexts {
-			got := want.provoke(p)
-			assert.Equal(t, want.code, got.Code, want.text)
-			assert.Regexp(t, "^"+strings.ReplaceAll(regexp.QuoteMeta(want.text), "…", ".*")+"$", got.Detail)
+		cluster := trivettest.Start(t, trivettest.Nodes(3), trivettest.InMemory())
+		for _, endpoint := range cluster.Endpoints() {
+			for _, want := range matchedTexts {
+				got := want.provoke(provoker{t, cluster, endpoint})
+				assert.Equal(t, want.code, got.Code, want.text)
+				assert.Equal(t, want.subcode, got.Subcode, want.text)
+				assert.Regexp(t, "^"+strings.ReplaceAll(regexp.QuoteMeta(want.text), "…", ".*")+"$", got.Detail)
+			}
 		}
+		synctest.Sleep(time.Second) // net/http lingers on a connection whose body it has refused
 	})
 }
 
-func TestErrorTextsThatClientsMatchAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/design/compatibility.md")
+func TestSubcodesAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/http-conventions.md")
 	require.NoError(t, err)
-	var rows []string
 	for _, m := range matchedTexts {
-		rows = append(rows, fmt.Sprintf("| `%s` | `%s` |", m.code, m.text))
+		assert.Contains(t, string(page), fmt.Sprintf("| `%s` | `%s` |", m.code, m.subcode))
 	}
-	assert.Equal(t, rows, regexp.MustCompile("(?m)^\\| `\\w+` \\| `[^`]*…` \\|").FindAllString(string(page), -1))
 }
 
 // provoker sends raw requests, because the client hides most of these errors.
 type provoker struct {
-	t       *testing.T
-	cluster *trivettest.Cluster
+	t        *testing.T
+	cluster  *trivettest.Cluster
+	endpoint string
 }
 
 // provoked is a JSON response: a problem, a new session, or the results of a batch.
 type provoked struct {
-	Code, Detail, Outcome string
-	Session               uint64
-	Results               []struct{ Problem provoked }
+	Code, Subcode, Detail, Outcome string
+	Session                        uint64
+	Results                        []struct{ Problem provoked }
 }
 
 func (p provoker) send(method, path, body string, header http.Header) (r provoked) {
-	request, err := http.NewRequest(method, p.cluster.Endpoints()[0]+path, strings.NewReader(body))
+	request, err := http.NewRequest(method, p.endpoint+path, strings.NewReader(body))
 	require.NoError(p.t, err)
 	if header != nil {
 		request.Header = header

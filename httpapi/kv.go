@@ -164,6 +164,9 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return request.Invalid("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
 	body, p := c.borrowBody(s.cfg.MaxValueBytes, "the value")
+	if p.GetCode() == trivetpb.Code_TOO_LARGE {
+		p.Subcode = trivetpb.SubcodeValueSize
+	}
 	if p != nil {
 		return p
 	}

@@ -59,7 +59,7 @@ func (rt *router) find(r *http.Request) (*resource, *trivetpb.Problem) {
 	if rt.all.Match(r, &m) && m.MatchErr == nil {
 		return m.Handler.(*resource), nil
 	}
-	return nil, &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "no such path"}
+	return nil, &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Subcode: trivetpb.SubcodeUnknownPath, Detail: "no such path"}
 }
 
 // findFast returns the resource of a request target if the fast path can serve it, otherwise nil.

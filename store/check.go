@@ -53,14 +53,16 @@ type bounds struct {
 	data       bool   // the features of levelData are allowed
 	// objectPatches refuses a merge patch that would replace the document.
 	objectPatches bool
+	// replicated is set in the state machine, which may cache the problem, so that it must have no subcode.
+	replicated bool
 }
 
 // bounds returns a server's limits. It allows all features, because the level is checked separately.
-func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true, false} }
+func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true, false, false} }
 
 // boundsAt returns the hard limits at a level.
 func boundsAt(level uint64) bounds {
-	return bounds{hardLimits, longestTTL(level), level >= levelEtcd, level >= levelData, level >= levelDocuments}
+	return bounds{hardLimits, longestTTL(level), level >= levelEtcd, level >= levelData, level >= levelDocuments, true}
 }
 
 func (l Limits) withDefaults() Limits {
@@ -107,7 +109,11 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 			return p
 		}
 		if n := len(op.Put.Value); n > l.MaxValueBytes {
-			return tooLarge(l.MaxValueBytes, "the value has %d bytes, and may have %d", n)
+			p := tooLarge(l.MaxValueBytes, "the value has %d bytes, and may have %d", n)
+			if !l.replicated {
+				p.Subcode = trivetpb.SubcodeValueSize
+			}
+			return p
 		}
 		if op.Put.TtlMs != 0 {
 			if op.Put.Lease != 0 {

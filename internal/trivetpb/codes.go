@@ -2,6 +2,18 @@ package trivetpb
 
 import "net/http"
 
+// The values of Problem.Subcode.
+const (
+	// SubcodeUnknownPath marks a NOT_FOUND for a route that the member lacks, as opposed to a missing resource.
+	SubcodeUnknownPath = "unknown_path"
+	// SubcodeValueSize marks a TOO_LARGE for the value of a put, which the member's settings limit.
+	SubcodeValueSize = "value_size"
+	// SubcodeSessionFull marks an OVERLOADED for a session whose unacknowledged results leave no room for another.
+	SubcodeSessionFull = "session_full"
+	// SubcodeSeqAcknowledged marks a BAD_REQUEST for a seq whose result was discarded.
+	SubcodeSeqAcknowledged = "seq_acknowledged"
+)
+
 // CodeInfo describes how a Code appears in the HTTP API.
 type CodeInfo struct {
 	// Name is the problem's "code".

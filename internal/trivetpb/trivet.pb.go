@@ -2687,7 +2687,10 @@ type Problem struct {
 	Key       []byte `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	// remaining_ms is the time until the counter expires, for OUT_OF_BOUNDS, or 0 if it never does. The
 	// member that responds sets it; it is not part of the replicated state.
-	RemainingMs   uint64 `protobuf:"varint,16,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
+	RemainingMs uint64 `protobuf:"varint,16,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
+	// subcode distinguishes problems of one code that clients handle differently. It is not part of the
+	// replicated state, so a problem that the state machine may cache never has one.
+	Subcode       string `protobuf:"bytes,17,opt,name=subcode,proto3" json:"subcode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2818,6 +2821,13 @@ func (x *Problem) GetRemainingMs() uint64 {
 		return x.RemainingMs
 	}
 	return 0
+}
+
+func (x *Problem) GetSubcode() string {
+	if x != nil {
+		return x.Subcode
+	}
+	return ""
 }
 
 // LockHolder describes a lock's holder or waiter.
@@ -12823,7 +12833,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\tstart_key\x18\x05 \x01(\fR\bstartKey\x12\x1d\n" +
 	"\n" +
 	"end_values\x18\x06 \x01(\fR\tendValues\x12\x17\n" +
-	"\aend_key\x18\a \x01(\fR\x06endKey\"\xb7\x03\n" +
+	"\aend_key\x18\a \x01(\fR\x06endKey\"\xd1\x03\n" +
 	"\aProblem\x12#\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0f.trivet.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -12839,7 +12849,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05value\x18\v \x01(\x12R\x05value\x12\x1c\n" +
 	"\toperation\x18\x0e \x01(\tR\toperation\x12\x10\n" +
 	"\x03key\x18\x0f \x01(\fR\x03key\x12!\n" +
-	"\fremaining_ms\x18\x10 \x01(\x04R\vremainingMs\"e\n" +
+	"\fremaining_ms\x18\x10 \x01(\x04R\vremainingMs\x12\x18\n" +
+	"\asubcode\x18\x11 \x01(\tR\asubcode\"e\n" +
 	"\n" +
 	"LockHolder\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +

@@ -69,6 +69,8 @@ type Answer struct {
 	// Code is the code of the problem, "" where there is none; "refused",
 	// "timeout" or "broken" where no answer came.
 	Code string
+	// Subcode is the subcode of the problem, if it has one.
+	Subcode string
 	// Why is a sentence for the record; empty where Type is OK.
 	Why string
 }
@@ -183,13 +185,13 @@ func answer(resp *http.Response, body []byte, read bool) Answer {
 	if resp.StatusCode < 300 {
 		return a
 	}
-	var problem struct{ Code, Outcome, Detail string }
+	var problem struct{ Code, Subcode, Outcome, Detail string }
 	a.Type = history.Info
 	err := json.Unmarshal(body, &problem)
 	if read || (err == nil && problem.Outcome == "not_applied") {
 		a.Type = history.Fail
 	}
-	a.Code = problem.Code
+	a.Code, a.Subcode = problem.Code, problem.Subcode
 	a.Why = fmt.Sprintf("%d %s", resp.StatusCode, problem.Code)
 	if problem.Detail != "" {
 		a.Why += ": " + problem.Detail

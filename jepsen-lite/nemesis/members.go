@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	"trivet/jepsen-lite/api"
@@ -39,7 +38,7 @@ func change(ctx context.Context, env *Environment, rnd *rand.Rand, method, path 
 		switch {
 		case a.Status >= 200 && a.Status < 300:
 			return nil
-		case a.Status == 405, a.Status == 404 && strings.Contains(a.Why, "no such path"): // not: no such member
+		case a.Status == 405, a.Subcode == "unknown_path":
 			return errNotAvailable
 		}
 		select {

@@ -30,6 +30,10 @@ func AppendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	}
 	b = append(b, `,"code":"`...)
 	b = append(b, info.Name...)
+	if p.Subcode != "" {
+		b = append(b, `","subcode":"`...)
+		b = append(b, p.Subcode...)
+	}
 	b = append(b, `","outcome":"`...)
 	if p.Unknown {
 		b = append(b, "unknown"...)

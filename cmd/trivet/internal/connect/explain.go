@@ -11,6 +11,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/certs"
+	"trivet/internal/trivetpb"
 )
 
 // Explain returns the exit status for an error and the line to print, which is "" if there is none. An error
@@ -27,13 +28,14 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	if why := peerPortAdvice(err); why != "" {
 		line = "unavailable: " + why
 	}
-	var call *client.Error
+	call := new(client.Error)
+	isCall := errors.As(err, &call)
 	if e.Status == cli.ExitUnserved && !errors.Is(err, ErrNoLocalCluster) {
 		if usesDefaultEndpoints(cmd) {
 			if allRefuse(DefaultEndpoints) {
 				line = "unavailable: " + ErrNoLocalCluster.Error()
 			}
-		} else if errors.As(err, &call) && gotNoResponse(call) {
+		} else if isCall && gotNoResponse(call) {
 			if what, _, ok := strings.Cut(line, call.Code+": "); ok {
 				if why := explainRefusedEndpoints(cmd); why != "" {
 					line = what + "unavailable: " + why
@@ -41,13 +43,13 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 			}
 		}
 	}
-	if errors.Is(err, client.ErrTooLarge) && strings.Contains(line, "the value has") {
+	switch call.Subcode {
+	case trivetpb.SubcodeValueSize:
 		line += "; the limit is set by trivet serve --max-value"
-	}
-	if strings.Contains(line, "not_found: no such path") {
+	case trivetpb.SubcodeUnknownPath:
 		line += "; the member may run an older version than this command: trivet status shows the versions"
 	}
-	if source := overridingToken(cmd); source != "" && (strings.Contains(line, "permission_denied") || strings.Contains(line, "unauthenticated")) {
+	if source := overridingToken(cmd); source != "" && errors.Is(err, client.ErrDenied) {
 		line += "; the token is from " + source + ", which overrides the one in --certs: unset it, or pass --token-file"
 	}
 	if partly := (cli.PartlyDone{}); errors.As(err, &partly) {

@@ -39,7 +39,7 @@ func TestErrorsMapToExitStatusesAndOneLineMessages(t *testing.T) {
 	status, line := Explain(&cobra.Command{}, cli.WithStatus(cli.ExitNo, errors.New("trivet: first\n\n\tsecond\r\n")))
 	require.Equal(t, cli.ExitNo, status)
 	require.Equal(t, "first; second", line)
-	_, line = Explain(&cobra.Command{}, cli.WithStatus(cli.ExitNo, &client.Error{Code: "not_found", Detail: "no such path"}))
+	_, line = Explain(&cobra.Command{}, cli.WithStatus(cli.ExitNo, &client.Error{Code: "not_found", Subcode: "unknown_path", Detail: "no such path"}))
 	require.Contains(t, line, "the member may run an older version")
 	status, line = Explain(&cobra.Command{}, &cli.ExitError{Status: cli.ExitNo})
 	require.Equal(t, cli.ExitNo, status)

@@ -117,6 +117,7 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 // Problem is the JSON body of an error response of the HTTP API.
 type Problem struct {
 	Code      string `json:"code"`
+	Subcode   string `json:"subcode"`
 	Title     string `json:"title"`
 	Detail    string `json:"detail"`
 	Outcome   string `json:"outcome"`
@@ -224,7 +225,7 @@ func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSON
 		return nil, &client.Error{Code: "bad_response", Status: status, Node: endpoint,
 			Detail: fmt.Sprintf("not a Trivet response: status %d", status), Outcome: client.Unknown}
 	}
-	e := &client.Error{Code: p.Code, Status: status, Detail: p.Detail, Node: endpoint, Retryable: p.Retryable}
+	e := &client.Error{Code: p.Code, Subcode: p.Subcode, Status: status, Detail: p.Detail, Node: endpoint, Retryable: p.Retryable}
 	if p.Outcome == "not_applied" {
 		e.Outcome = client.NotApplied
 	}
