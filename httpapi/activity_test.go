@@ -51,7 +51,7 @@ func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	require.Equal(t, []any{nil, 3.0, 0.0}, rates(doc.Nodes["n2"].Reads))
 	require.Equal(t, []any{0.75, 0.75, nil}, rates(doc.All.ReadP50), "in the middle of its bucket, in milliseconds")
 	require.Equal(t, []any{1.0, 1.0, nil}, rates(doc.All.ReadP99))
-	require.Equal(t, []activityEvent{{4000, "gone", "n3", 0, ""}, {6000, "gone", "n1", 0, ""}, {6000, "back", "n3", 0, ""}, {6000, "leads", "n2", 4, ""}}, doc.Events)
+	require.Equal(t, []activityEvent{{4000, "gone", "n3", 0, ""}, {6000, "gone", "n1", 0, ""}, {6000, "back", "n3", 0, ""}, {6000, "leads", "n2", 4, "election"}}, doc.Events)
 
 	later := sumUp(members, 4000, 9000)
 	require.Equal(t, []uint64{6000, 8000}, later.T)

@@ -64,16 +64,11 @@ type stepSamples = map[string]*trivetpb.ActivitySample
 func eventsIn(all []uint64, times map[uint64]stepSamples) (events []activityEvent) {
 	reachable := map[string]bool{}
 	leaders := leaderHistory{earliestTerm: math.MaxUint64, began: map[string]bool{}}
-	onlySilenceBefore := false
 	for _, t := range all {
 		verdicts := reachability(times[t])
 		for _, id := range slices.Sorted(maps.Keys(verdicts)) {
 			// The first verdict on a member is no event, because that state may have begun earlier.
-			was, known := reachable[id]
-			if !known && onlySilenceBefore {
-				was, known = true, true
-			}
-			if known && was != verdicts[id] {
+			if was, known := reachable[id]; known && was != verdicts[id] {
 				kind := "back"
 				if was {
 					kind = "gone"
@@ -82,7 +77,6 @@ func eventsIn(all []uint64, times map[uint64]stepSamples) (events []activityEven
 			}
 			reachable[id] = verdicts[id]
 		}
-		onlySilenceBefore = leaderListsOnlySilence(times[t])
 		if event, ok := leaders.advance(times[t]); ok {
 			event.T = t
 			events = append(events, event)
@@ -111,10 +105,8 @@ func reachability(samples stepSamples) map[string]bool {
 			votes[id]--
 		}
 	}
-	// Members of older releases do not list whom they have heard.
-	onlySilence := leaderListsOnlySilence(samples)
 	for id, s := range samples {
-		if _, mentioned := votes[id]; !mentioned && (onlySilence || s.Leads) {
+		if _, mentioned := votes[id]; !mentioned && s.Leads {
 			votes[id] = 1
 		}
 	}
@@ -125,16 +117,6 @@ func reachability(samples stepSamples) map[string]bool {
 		}
 	}
 	return verdicts
-}
-
-// leaderListsOnlySilence reports whether the leader is of an older release, and so has heard those that it omits.
-func leaderListsOnlySilence(samples stepSamples) bool {
-	for _, s := range samples {
-		if s.Leads && s.Leader == "" {
-			return true
-		}
-	}
-	return false
 }
 
 // leaderHistory follows the leadership from step to step.
@@ -185,7 +167,7 @@ func (h *leaderHistory) advance(samples stepSamples) (activityEvent, bool) {
 		now.Cause = "reelection"
 	case own.GetHandedOver():
 		now.Cause = "transfer"
-	case own.GetLeads() && own.Leader != "" && h.leader != "": // older members report neither Leader nor HandedOver
+	case own.GetLeads() && h.leader != "":
 		now.Cause = "election"
 	}
 	isNew := h.outage || now.Term > h.earliestTerm || h.began[now.Node]

@@ -103,26 +103,6 @@ func eventsOf(members map[string][]*trivetpb.ActivitySample) string {
 	return strings.Join(events, ", ")
 }
 
-func TestActivityEventsMatchTheFaultsDuringARollingUpgrade(t *testing.T) {
-	for _, c := range []struct{ older, history, want string }{
-		{"ab", "Abc,Ab,Abc", "gone c, back c"},
-		{"ab", "Abc,Ac,Abc", "gone b, back b"},
-		{"bc", "Abc,a Bc,aBc", "gone a, leads b, back a"},
-		{"bc", "Abc,Ab,Abc", "gone c, back c"},
-	} {
-		members := witnessed(c.history)
-		for id := range strings.SplitSeq(c.older, "") {
-			for i, s := range members[id] {
-				members[id][i] = &trivetpb.ActivitySample{Time: s.Time, Term: s.Term, Leads: s.Leads}
-				if s.Leads {
-					members[id][i].Silent = s.Silent
-				}
-			}
-		}
-		assert.Equal(t, c.want, eventsOf(members), c)
-	}
-}
-
 func TestActivityKnowsTheCauseOfALeaderChangeBetweenTwoSamplesOfAStep(t *testing.T) {
 	members := witnessed("Abc,a>Bc,a>Bc")
 	members["b"][1] = &trivetpb.ActivitySample{Time: 2, Term: members["b"][0].Term, Leader: "a"}

@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/store"
 )
 
 func TestResponsesShowTheMarkAndTheEviction(t *testing.T) {
@@ -42,10 +40,4 @@ func TestAPutCanMarkAKeyWithoutSendingItsValue(t *testing.T) {
 	require.Equal(t, []int{400, 400, 200}, []int{mark(`"keep_value":false`), mark(`"keep_value":true,"value":""`), mark(`"keep_value":true`)})
 	got := d.do("GET", "/v1/kv/a", "")
 	require.Equal(t, []string{"kept", "true"}, []string{got.body, got.header.Get("Trivet-Evictable")})
-}
-
-func TestTheMarkIsRefusedUntilAllMembersAreUpgraded(t *testing.T) {
-	d := openDoor(t, newSoloNodeAt(store.MinLevel+1), Config{})
-	require.Contains(t, d.do("PUT", "/v1/kv/a?evictable=true", "").body, `"code":"upgrading"`)
-	require.Equal(t, 201, d.do("PUT", "/v1/kv/a?evictable=false", "").status)
 }

@@ -12,7 +12,8 @@ import (
 	"trivet/store"
 )
 
-// A leader of the previous release may hold the cluster below store.MinLevel.
+// A leader of the previous release may hold the cluster below store.MinLevel. Its own members serve there, so
+// the code must be one after which every client tries another member.
 func TestWritesAreRefusedBelowMinLevel(t *testing.T) {
 	node := newSoloNodeAt(store.MinLevel - 1)
 	node.put(t, "a", "1")
@@ -25,7 +26,7 @@ func TestWritesAreRefusedBelowMinLevel(t *testing.T) {
 		d.do("GET", "/v1/queues", ""),
 		d.do("PUT", "/v1/snapshot", d.do("GET", "/v1/snapshot", "").body),
 	} {
-		p := r.requireProblem(t, trivetpb.Code_UPGRADING)
+		p := r.requireProblem(t, trivetpb.Code_NO_LEADER)
 		require.Equal(t, "not_applied", p.Outcome)
 		require.Contains(t, p.Detail, "trivet cluster finalize")
 	}

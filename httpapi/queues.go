@@ -102,7 +102,7 @@ func queuesAfter(data *store.Store, after string) iter.Seq[store.QueueInfo] {
 // awaitQueues waits until the queue statistics are as fresh as requested. A state below store.MinLevel
 // may not maintain them.
 func awaitQueues(c *call) *trivetpb.Problem {
-	if p := c.srv.gate.AwaitLevel(c.begin(), store.MinLevel, "reading queues through this member"); p != nil {
+	if p := c.srv.gate.AwaitLevel(c.begin(), store.MinLevel, "reading queues"); p != nil {
 		return p
 	}
 	return c.awaitFreshness()

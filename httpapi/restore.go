@@ -263,7 +263,7 @@ func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	case err != nil:
 		return s.problemOf(err, false)
 	}
-	return s.gate.AwaitLevel(ctx, store.MinLevel, "restores through this member")
+	return s.gate.AwaitLevel(ctx, store.MinLevel, "restores")
 }
 
 // notASnapshot returns a problem with the store's description of what is wrong with the file.

@@ -381,7 +381,7 @@ func restoresWaitForTheLevel(t *testing.T) {
 	from.node.put(t, "a", "1")
 	file := from.do("GET", "/v1/snapshot", "").body
 
-	node := newSoloNodeAt(store.MinLevel)
+	node := newSoloNodeAt(store.Level - 1)
 	raised := make(chan error, 1)
 	node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
 		go func() {
@@ -399,8 +399,7 @@ func restoresWaitForTheLevel(t *testing.T) {
 	require.True(t, there)
 
 	// A cluster that stays at its level, because some members support no later one.
-	old := openVirtualDoor(t, newSoloNodeAt(store.MinLevel), Config{})
-	p := old.do("PUT", "/v1/snapshot?timeout=50ms", file).requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "the cluster has level 10 until all members")
+	old := openVirtualDoor(t, newSoloNodeAt(store.Level-1), Config{})
+	require.Contains(t, old.do("PUT", "/v1/snapshot?timeout=50ms", file).body, "trivet cluster finalize")
 	require.EqualValues(t, 1, old.node.index, "nothing is proposed")
 }

@@ -6,7 +6,6 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/store"
 )
 
 // proposeFirst proposes the first or only command of a request.
@@ -30,26 +29,13 @@ func (c *call) proposeFirst(command *trivetpb.Command, write request.KeyedWrite)
 			Detail: "the idempotency key is in use, and this member could not check whether by this request: retry it",
 		}
 	}
-	data, own := c.srv.node.Store(), command.Fingerprint
-	for _, first := range data.CachedWrites(string(command.IdempotencyKey)) {
-		print := first.Fingerprint[:]
-		if taken() && !bytes.Equal(print, own) && write.Matches(print, ownerTokensAt(data, first.Revision)) {
+	own := command.Fingerprint
+	for _, first := range c.srv.node.Store().Fingerprints(string(command.IdempotencyKey)) {
+		print := first[:]
+		if taken() && !bytes.Equal(print, own) && write.Matches(print) {
 			command.Fingerprint = print
 			results, p = c.propose(commands)
 		}
 	}
 	return results, p
-}
-
-// ownerTokensAt returns a function that looks up the token that a guard's partition had at a revision. That
-// function returns 0 if the history no longer reaches back so far.
-func ownerTokensAt(data *store.Store, revision uint64) func(*trivetpb.Guard) uint64 {
-	return func(g *trivetpb.Guard) uint64 {
-		view, err := data.View(revision)
-		if err != nil {
-			return 0
-		}
-		defer view.Close()
-		return view.OwnerToken(string(g.Pool), int(g.Partition))
-	}
 }

@@ -25,9 +25,9 @@ type handovers struct {
 	owner, lock uint64
 }
 
-func newHandovers(t *testing.T, level uint64) *handovers {
-	h := &handovers{node: newSoloNodeAt(level)}
-	_, err := h.node.apply(nil, &trivetpb.Settings{Level: level, HistoryMs: 60_000, HistoryRevisions: 1000})
+func newHandovers(t *testing.T) *handovers {
+	h := &handovers{node: newSoloNode()}
+	_, err := h.node.apply(nil, &trivetpb.Settings{Level: store.Level, HistoryMs: 60_000, HistoryRevisions: 1000})
 	require.NoError(t, err)
 	h.door = openDoor(t, h.node, Config{})
 	require.Equal(t, 201, h.do("PUT", "/v1/pools/b", `{"partitions":1}`).status)
@@ -49,8 +49,6 @@ func (h *handovers) move() (former uint64) {
 type guardedWrite struct {
 	name, path, body string
 	headers          []string
-	// guardedAt10 is set if, at level 10, release 0.9 includes the ownership guard in the write's fingerprint.
-	guardedAt10 bool
 }
 
 const (
@@ -59,14 +57,14 @@ const (
 )
 
 var guardedWrites = []guardedWrite{
-	{"own route", "/v1/kv/n?add=N", "", []string{ownerHeader}, false},
-	{"txn", "/v1/txn", `{"then":[{"op":"add","key":"n","delta":N}],` + ownerField + `}`, nil, false},
-	{"batch of one", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, false},
-	{"batch of one, header", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, false},
-	{"batch, header", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1},{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}, false},
-	{"batch", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1,` + ownerField + `},{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil, true},
-	{"with a lock", "/v1/kv/n?add=N", "", []string{ownerHeader, "Trivet-Guard: l=LOCK"}, true},
-	{"lease", "/v1/leases", `{"ttl":"Nh"}`, []string{ownerHeader}, true},
+	{"own route", "/v1/kv/n?add=N", "", []string{ownerHeader}},
+	{"txn", "/v1/txn", `{"then":[{"op":"add","key":"n","delta":N}],` + ownerField + `}`, nil},
+	{"batch of one", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil},
+	{"batch of one, header", "/v1/batch", `{"ops":[{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}},
+	{"batch, header", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1},{"op":"add","key":"n","delta":N}]}`, []string{ownerHeader}},
+	{"batch", "/v1/batch", `{"ops":[{"op":"add","key":"m","delta":1,` + ownerField + `},{"op":"add","key":"n","delta":N,` + ownerField + `}]}`, nil},
+	{"with a lock", "/v1/kv/n?add=N", "", []string{ownerHeader, "Trivet-Guard: l=LOCK"}},
+	{"lease", "/v1/leases", `{"ttl":"Nh"}`, []string{ownerHeader}},
 }
 
 func (h *handovers) send(w guardedWrite, n int, owner uint64) response {
@@ -103,27 +101,25 @@ func (h *handovers) requireReplayOf(first response, w guardedWrite) {
 	require.Equal(h.t, 1, h.effects())
 }
 
-func eachGuardedWrite(t *testing.T, level uint64, f func(*testing.T, *handovers, guardedWrite)) {
+func eachGuardedWrite(t *testing.T, f func(*testing.T, *handovers, guardedWrite)) {
 	for _, w := range guardedWrites {
-		t.Run(fmt.Sprintf("%s at level %d", w.name, level), func(t *testing.T) { f(t, newHandovers(t, level), w) })
+		t.Run(w.name, func(t *testing.T) { f(t, newHandovers(t), w) })
 	}
 }
 
 func TestARetryAtTheNextOwnerGetsTheOriginalResponse(t *testing.T) {
-	for _, level := range []uint64{store.MinLevel, store.Level} {
-		eachGuardedWrite(t, level, func(t *testing.T, h *handovers, w guardedWrite) {
-			first := h.send(w, 1, h.owner)
-			h.move()
-			h.move()
-			// The retry does not depend on the history.
-			require.Equal(t, 200, h.do("POST", "/v1/compact", fmt.Sprintf(`{"revision":%d}`, h.node.data.Revision())).status)
-			h.requireReplayOf(first, w)
-		})
-	}
+	eachGuardedWrite(t, func(t *testing.T, h *handovers, w guardedWrite) {
+		first := h.send(w, 1, h.owner)
+		h.move()
+		h.move()
+		// The retry does not depend on the history.
+		require.Equal(t, 200, h.do("POST", "/v1/compact", fmt.Sprintf(`{"revision":%d}`, h.node.data.Revision())).status)
+		h.requireReplayOf(first, w)
+	})
 }
 
 func TestARetryAtTheNextOwnerAppliesAWriteThatWasFencedOff(t *testing.T) {
-	eachGuardedWrite(t, store.Level, func(t *testing.T, h *handovers, w guardedWrite) {
+	eachGuardedWrite(t, func(t *testing.T, h *handovers, w guardedWrite) {
 		former := h.move()
 		require.Contains(t, h.send(w, 1, former).body, "guard_failed")
 		require.Zero(t, h.effects())
@@ -131,12 +127,9 @@ func TestARetryAtTheNextOwnerAppliesAWriteThatWasFencedOff(t *testing.T) {
 	})
 }
 
-// fingerprint09 returns the fingerprint that release 0.9 proposes at level 10 for a command of the request.
-func fingerprint09(t *testing.T, w guardedWrite, c *trivetpb.Command) []byte {
-	switch {
-	case !w.guardedAt10:
-		return c.Fingerprint
-	case w.path != "/v1/batch":
+// fingerprintAsSent returns the fingerprint of a command of the request, without omitting its ownership guard.
+func fingerprintAsSent(t *testing.T, w guardedWrite, c *trivetpb.Command) []byte {
+	if w.path != "/v1/batch" {
 		return request.Fingerprint(&trivetpb.Command{Command: c.Command, Guards: c.Guards})
 	}
 	batch, p := request.Batch([]byte(strings.NewReplacer("OWNER", fmt.Sprint(c.Guards[0].Token), "N", "1").Replace(w.body)))
@@ -144,28 +137,29 @@ func fingerprint09(t *testing.T, w guardedWrite, c *trivetpb.Command) []byte {
 	return request.BatchFingerprint(batch.Ops)
 }
 
-func TestARetryAtTheNextOwnerFindsAWriteOfRelease09AtLevel10(t *testing.T) {
-	for _, level := range []uint64{store.MinLevel, store.Level} {
-		eachGuardedWrite(t, store.MinLevel, func(t *testing.T, h *handovers, w guardedWrite) {
-			h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-				for _, c := range commands {
-					if len(c.IdempotencyKey) > 0 && h.instances == 1 {
-						c.Fingerprint = fingerprint09(t, w, c)
-					}
+// Stored data can have idempotency keys whose fingerprints include the ownership guard.
+func TestAWriteThatWasStoredWithItsOwnershipGuardIsNotAppliedAgain(t *testing.T) {
+	eachGuardedWrite(t, func(t *testing.T, h *handovers, w guardedWrite) {
+		h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+			for _, c := range commands {
+				if len(c.IdempotencyKey) > 0 {
+					c.Fingerprint = fingerprintAsSent(t, w, c)
 				}
-				return h.node.apply(commands, nil)
 			}
-			first := h.send(w, 1, h.owner)
-			h.move()
-			_, err := h.node.apply(nil, &trivetpb.Settings{Level: level, HistoryMs: 60_000, HistoryRevisions: 1000})
-			require.NoError(t, err)
-			h.requireReplayOf(first, w)
-		})
-	}
+			return h.node.apply(commands, nil)
+		}
+		first := h.send(w, 1, h.owner)
+		h.node.onPropose = nil
+		h.requireReplayOf(first, w)
+
+		h.move()
+		h.send(w, 1, h.owner) // the next owner may refuse the retry
+		require.Equal(t, 1, h.effects())
+	})
 }
 
-// Release 0.9 recognizes at every level the fingerprints that it proposes at level 11, which are these.
-func TestFingerprintsAreThoseOfRelease09AtLevel11(t *testing.T) {
+// A retry may reach a member of another release, which must recognize the fingerprint.
+func TestFingerprintsDoNotChange(t *testing.T) {
 	golden := map[string]string{
 		"own route":            "376a3f1f2b3094695e5dcfcfc337d078",
 		"txn":                  "8c5b42f0fa3af7a92f6457f95ed94e4a",
@@ -176,21 +170,19 @@ func TestFingerprintsAreThoseOfRelease09AtLevel11(t *testing.T) {
 		"with a lock":          "75448deb8e9cc02e35f49357b15a4bf5",
 		"lease":                "01de49e3b285d3f70493474a69b759b1",
 	}
-	for _, level := range []uint64{store.MinLevel, store.Level} {
-		eachGuardedWrite(t, level, func(t *testing.T, h *handovers, w guardedWrite) {
-			var sent string
-			h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-				sent = hex.EncodeToString(commands[0].Fingerprint)
-				return h.node.apply(commands, nil)
-			}
-			h.send(w, 1, h.owner)
-			require.Equal(t, golden[w.name], sent)
-		})
-	}
+	eachGuardedWrite(t, func(t *testing.T, h *handovers, w guardedWrite) {
+		var sent string
+		h.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+			sent = hex.EncodeToString(commands[0].Fingerprint)
+			return h.node.apply(commands, nil)
+		}
+		h.send(w, 1, h.owner)
+		require.Equal(t, golden[w.name], sent)
+	})
 }
 
 func TestOnlyTheOwnershipGuardMayDifferInARetry(t *testing.T) {
-	h := newHandovers(t, store.Level)
+	h := newHandovers(t)
 	w := guardedWrite{path: "/v1/kv/n?add=N", headers: []string{ownerHeader, "Trivet-Guard: l=LOCK"}}
 	require.Equal(t, 200, h.send(w, 1, h.owner).status)
 	h.lock++
@@ -201,13 +193,13 @@ func TestOnlyTheOwnershipGuardMayDifferInARetry(t *testing.T) {
 func TestARetryMayGainOrLoseItsOwnershipGuard(t *testing.T) {
 	guarded, plain := guardedWrites[0], guardedWrite{path: guardedWrites[0].path}
 	for _, order := range [][2]guardedWrite{{guarded, plain}, {plain, guarded}} {
-		h := newHandovers(t, store.Level)
+		h := newHandovers(t)
 		h.requireReplayOf(h.send(order[0], 1, h.owner), order[1])
 	}
 }
 
 func TestAMemberThatCannotIdentifyARetryDoesNotReportItAsNotApplied(t *testing.T) {
-	h := newHandovers(t, store.Level)
+	h := newHandovers(t)
 	require.Equal(t, 200, h.send(guardedWrite{path: guardedWrites[0].path}, 1, 0).status)
 	h.node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
 		return raftnode.Proof{}, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}

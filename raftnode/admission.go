@@ -11,6 +11,7 @@ import (
 	"trivet/raftnode/internal/datadir"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/store"
 )
 
 // Peer admission
@@ -129,8 +130,8 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
 		return
 	}
-	if h.Level < minPeerLevel {
-		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.9 or later", h.From, h.Level, n.cfg.ID, minPeerLevel)
+	if h.Level < store.MinLevel {
+		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.10 or later", h.From, h.Level, n.cfg.ID, store.MinLevel)
 		return
 	}
 	isWitness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)

@@ -132,8 +132,8 @@ type Config struct {
 	inFlight int
 	// space, if it is set, replaces the free space and size of the data directory's file system.
 	space func() (free, size uint64)
-	// knownLevel, if set, simulates a version that supports this feature level.
-	knownLevel *uint64
+	// knownLevel, if not 0, simulates a version that supports this feature level.
+	knownLevel uint64
 	// firstLevel, if not 0, replaces store.MinLevel in term-start entries. A higher level saves the entry that
 	// would raise it, and a lower one simulates a leader of the previous release.
 	firstLevel uint64

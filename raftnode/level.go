@@ -32,9 +32,6 @@ import (
 // level, so a leader never serves at a lower one. A follower can still see a lower level, while it replays an old
 // log or follows a leader of the previous release. It then replicates and votes, but is not ready.
 
-// minPeerLevel is the feature level that a caller must support to be admitted. It is that of the previous release.
-const minPeerLevel = 11
-
 const (
 	levelEvery = time.Second
 	// finalizeTimeout is how long FinalizeUpgrade waits for a member's response. It is generous because each
@@ -102,6 +99,9 @@ func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHol
 	return level, why
 }
 
+// supportedLevel returns the highest level that this member supports.
+func (c *Config) supportedLevel() uint64 { return cmp.Or(c.knownLevel, store.Level) }
+
 // automaticLevel returns the highest level that this member accepts without FinalizeUpgrade.
 func (n *Node) automaticLevel() uint64 {
 	if n.cfg.HoldLevel == 0 {
@@ -116,7 +116,7 @@ func (n *Node) termStartLevel() uint64 { return cmp.Or(n.cfg.firstLevel, store.M
 // warnOfLowHold logs that Config.HoldLevel cannot be honored, if that is so.
 func (n *Node) warnOfLowHold() {
 	if hold := n.cfg.HoldLevel; hold != 0 && hold < n.termStartLevel() {
-		n.log.Warn("the hold is below the lowest feature level of this version, so this member holds that level instead",
+		n.log.Warn("the hold is below the lowest feature level of this version, so this member holds that level instead: unset the hold, or set it to that level",
 			"hold_level", hold, "lowest_level", n.termStartLevel())
 	}
 }

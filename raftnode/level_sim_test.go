@@ -24,9 +24,7 @@ func simVersions(t *testing.T, members, machines int, f func(s *sim, knows func(
 	levels := map[string]uint64{}
 	runSimWith(t, members, machines-members, func(c *Config) {
 		mu.Lock()
-		if level, ok := levels[c.ID]; ok {
-			c.knownLevel = &level
-		}
+		c.knownLevel = levels[c.ID]
 		mu.Unlock()
 		c.SnapshotBytes = 2 << 10
 	}, func(s *sim) {
@@ -100,8 +98,7 @@ func TestSimFeatureLevelRisesOnlyOnceAllMembersSupportIt(t *testing.T) {
 		// After a downgrade, the member stops, and its error names the entry and both levels.
 		s.crash("n2")
 		c := s.config("n2")
-		level := uint64(store.Level)
-		c.knownLevel = &level
+		c.knownLevel = store.Level
 		old, err := Open(c)
 		if err == nil { // nothing in its snapshot yet
 			<-old.Failed()
@@ -234,7 +231,7 @@ func TestSimFollowerBelowMinLevelReplicatesButIsNotReadyUntilFinalized(t *testin
 		n := s.node(id)
 		require.Equal(s.t, s.leader().store.Revision(), n.store.Revision())
 		require.Contains(s.t, strings.Join(n.Ready(0), "; "), "trivet cluster finalize")
-		require.EqualValues(s.t, store.MinLevel, n.Status().HoldLevel)
+		require.EqualValues(s.t, store.MinLevel, n.automaticLevel())
 		require.Equal(s.t, 1, log.count("the hold is below the lowest feature level"))
 
 		require.NoError(s.t, n.FinalizeUpgrade(s.t.Context()))
@@ -277,7 +274,7 @@ func TestSimCallerOfAnUnsupportedReleaseIsRefused(t *testing.T) {
 			peerAdmission{s.node("n1")}.Admit(h, r)
 			return r.Refused
 		}
-		require.Empty(s.t, refusal(minPeerLevel))
-		require.Contains(s.t, refusal(minPeerLevel-1), "upgrade it")
+		require.Empty(s.t, refusal(store.MinLevel))
+		require.Contains(s.t, refusal(store.MinLevel-1), "upgrade it")
 	})
 }

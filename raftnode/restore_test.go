@@ -12,9 +12,12 @@ import (
 	"trivet/store"
 )
 
+// holdsBelowNext simulates a member of the next version that holds the level of this one.
+func holdsBelowNext(c *Config) { c.knownLevel, c.HoldLevel = next, store.Level }
+
 func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {
-	const held = store.MinLevel
-	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
+	const held = store.Level
+	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, holdsBelowNext), func(s *sim) {
 		n := s.leader()
 		s.awaitLevel(n, held)
 		levelAfter := func(file *trivetpb.SnapshotHeader) uint64 {
@@ -37,18 +40,19 @@ func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testi
 		n.storage.FirstLevel--
 		require.EqualValues(s.t, held, levelAfter(foreign), "an upgrade can still be rolled back")
 		n.storage.FirstLevel++
-		require.EqualValues(s.t, store.Level, levelAfter(foreign))
+		require.Equal(s.t, next, levelAfter(foreign))
 	})
 }
 
 func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *testing.T) {
-	const held = store.MinLevel
+	const held = store.Level
 	cfg := Config{ID: "n2", DataDir: t.TempDir(), AdvertisePeer: "n2:1", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }}
+	holdsBelowNext(&cfg)
 	_, err := cfg.openStorage(nil, nil)
 	require.ErrorContains(t, err, "the join response")
 	joiner := identityIn(t, cfg.DataDir)
-	for writes, want := range []uint64{store.Level, held} {
-		runSim(t, 1, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }, func(s *sim) {
+	for writes, want := range []uint64{next, held} {
+		runSim(t, 1, holdsBelowNext, func(s *sim) {
 			n := s.leader()
 			s.awaitLevel(n, held)
 			for range writes {

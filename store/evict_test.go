@@ -189,8 +189,6 @@ func TestTheMarkIsPartOfTheStateHash(t *testing.T) {
 
 func TestTheMarkNeedsItsLevelAndAKeyThatNoQueueOrPoolOwns(t *testing.T) {
 	nested := opCommand(txnOp(txnOp(marked(putOp("a", "")))))
-	level, _ := LevelOf(nested)
-	require.EqualValues(t, levelEviction, level)
 	refused(t, storeAt(t, levelEviction-1), 0, trivetpb.Code_BAD_REQUEST, nested)
 	for _, key := range []string{"queues/q/data/1", "pools/p/followers/f"} {
 		refused(t, storeAt(t, Level), 0, trivetpb.Code_BAD_REQUEST, opCommand(marked(putOp(key, ""))))

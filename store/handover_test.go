@@ -30,7 +30,7 @@ func keyedPutOf(token uint64) *trivetpb.Command {
 func TestAFormerOwnersWriteDoesNotUseUpItsIdempotencyKey(t *testing.T) {
 	s, former, current := handedOver(t, levelHandover)
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, keyedPutOf(former))
-	require.Empty(t, s.CachedWrites("request"))
+	require.Empty(t, s.Fingerprints("request"))
 	require.False(t, fine(t, s, 0, keyedPutOf(current)).Replayed)
 	require.True(t, fine(t, s, 0, keyedPutOf(former)).Replayed, "a late copy learns the result")
 }
@@ -54,5 +54,5 @@ func TestAGuardFailureIsCachedIfTheGuardCouldHoldLater(t *testing.T) {
 	locked := keyedPutOf(current)
 	locked.Guards = append(locked.Guards, &trivetpb.Guard{Lock: []byte("l"), Token: 1})
 	refused(t, s, 0, trivetpb.Code_GUARD_FAILED, locked)
-	require.Len(t, s.CachedWrites("request"), 1)
+	require.Len(t, s.Fingerprints("request"), 1)
 }

@@ -24,10 +24,10 @@ import (
 // Level is the highest feature level that this version supports.
 const Level = 12
 
-// MinLevel is the lowest feature level at which this version serves requests. Every leader raises the state to
-// it with its term-start entry. Only the state machine knows the levels below it, because stored logs and
-// archives have entries of those levels.
-const MinLevel = 10
+// MinLevel is the highest feature level of the previous release. Peers must support it, and this version serves
+// requests only from it on. Every leader raises the state to it with its term-start entry. Only the state machine
+// knows the levels below it, because stored logs and archives have entries of those levels.
+const MinLevel = 12
 
 // The first level with each feature. These are part of the state machine and must never change.
 const (
@@ -177,11 +177,8 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
-func LevelOf(c *trivetpb.Command) (level uint64, what string) {
-	if what := level12In(c.GetOp()); what != "" {
-		return levelChecks, what
-	}
-	return MinLevel, "writes through this member"
+func LevelOf(*trivetpb.Command) (level uint64, what string) {
+	return MinLevel, "writes"
 }
 
 // level12In returns what in the operation needs level 12; "" if nothing does.

@@ -135,8 +135,6 @@ func TestChecksAndReplacedJobsNeedTheirLevel(t *testing.T) {
 	check, _ := view(t, s, 0).Observe(&trivetpb.KeyRange{})
 	for _, op := range []*trivetpb.Op{checkedOp(check), replace, deleteUniqueOp("u")} {
 		for _, op := range []*trivetpb.Op{op, txnOp(op)} {
-			level, _ := LevelOf(opCommand(op))
-			require.EqualValues(t, levelChecks, level)
 			require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(op)).Detail, "upgraded")
 		}
 	}

@@ -22,22 +22,15 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	return found
 }
 
-// CachedWrite describes the write whose result is cached under an idempotency key.
-type CachedWrite struct {
-	Fingerprint [FingerprintBytes]byte
-	// Revision is the revision of its result.
-	Revision uint64
-}
-
-// CachedWrites returns the writes that have used the idempotency key, one for each token name.
-func (s *Store) CachedWrites(key string) (writes []CachedWrite) {
+// Fingerprints returns the fingerprints of the writes that have used the idempotency key, one for each token name.
+func (s *Store) Fingerprints(key string) (prints [][FingerprintBytes]byte) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	s.state.anyKeyed(key, func(k *idempotencyEntry) bool {
-		writes = append(writes, CachedWrite{k.fingerprint, k.result().GetRevision()})
+		prints = append(prints, k.fingerprint)
 		return false
 	})
-	return writes
+	return prints
 }
 
 // SessionInfo describes an open session.

@@ -25,12 +25,8 @@ func TestRollbackOfAHeldUpgrade(t *testing.T) {
 	if released == "" || current == "" {
 		t.Skip("needs BINARY_OLD and BINARY_NEW; run make compat")
 	}
-	// The release starts at its highest level in one run, and holds the lowest that this version serves in the other.
-	for logStore, hold := range map[string]int{"wal": store.MinLevel, "boltdb": 0} {
-		t.Run(logStore, func(t *testing.T) {
-			t.Setenv("TRIVET_HOLD_LEVEL", strconv.Itoa(hold))
-			testRollback(t, released, current, logStore)
-		})
+	for _, logStore := range []string{"wal", "boltdb"} {
+		t.Run(logStore, func(t *testing.T) { testRollback(t, released, current, logStore) })
 	}
 }
 

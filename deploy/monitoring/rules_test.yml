@@ -31,8 +31,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'trivet_prefix_bytes{prefix="cache/"}', values: 95x20}
+      - {series: 'trivet_prefix_evictable_bytes{prefix="cache/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="cache/"}', values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="shop/cache/pages/"}', values: 95x20}
+      - {series: 'trivet_prefix_evictable_bytes{prefix="shop/cache/pages/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="shop/cache/pages/"}', values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="pages/"}', values: 95x20}
       - {series: 'trivet_prefix_evictable_bytes{prefix="pages/"}', values: 90x20}
@@ -41,6 +43,7 @@ tests:
       - {series: trivet_evictable_bytes, values: 25x20}
       - {series: trivet_quota_bytes, values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="geocache/"}', values: 95x20}
+      - {series: 'trivet_prefix_evictable_bytes{prefix="geocache/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="geocache/"}', values: 100x20}
     promql_expr_test:
       - expr: group by (prefix) (ALERTS{alertname="TrivetQuota", alertstate="firing"})

@@ -79,12 +79,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Token name {{ or $labels.name \"(none)\" }} holds {{ $value | humanizePercentage }} of the limit on {{ $labels.resource }}."}
-      # A cache normally fills its quota. trivet doctor ignores the same keys. Members of 0.9 report no evictable bytes.
+      # A cache normally fills its quota. trivet doctor ignores the same keys.
       - alert: TrivetQuota
         expr: >-
           max by (job, prefix) (
-          (trivet_data_bytes - trivet_evictable_bytes or trivet_data_bytes) / (trivet_quota_bytes > 0) or
-          (trivet_prefix_bytes - trivet_prefix_evictable_bytes or trivet_prefix_bytes) / trivet_prefix_quota_bytes{prefix!~"(.*/)?cache/.*"}) > 0.8
+          (trivet_data_bytes - trivet_evictable_bytes) / (trivet_quota_bytes > 0) or
+          (trivet_prefix_bytes - trivet_prefix_evictable_bytes) / trivet_prefix_quota_bytes{prefix!~"(.*/)?cache/.*"}) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}

@@ -3,6 +3,7 @@ package gate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -140,8 +141,14 @@ func (g *Gate) AwaitLevel(ctx context.Context, level uint64, what string) *trive
 	if data.ClockMS() < uint64(NewClusterWait.Milliseconds()) {
 		await(ctx, func() bool { return data.Level() >= level })
 	}
-	if data.Level() >= level {
+	switch now := data.Level(); {
+	case now >= level:
 		return nil
+	case now < store.MinLevel:
+		// The members of the previous release can serve the request. Clients try them after NO_LEADER, whereas
+		// some give up after UPGRADING.
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: fmt.Sprintf(
+			"the leader keeps the feature level at %d, and this member needs %d for %s: use another member, or run trivet cluster finalize", now, level, what)}
 	}
 	return upgrading(what)
 }

@@ -37,7 +37,7 @@ func (*upgradingNode) AwaitRead(context.Context, raftnode.ReadOptions) (raftnode
 
 // newUpgradingGate returns a gate for a cluster of the given age, in which a put of the key "new" needs the next level.
 func newUpgradingGate(age time.Duration) (*Gate, *upgradingNode) {
-	n := &upgradingNode{storeNode{state: store.New()}}
+	n := &upgradingNode{storeNode{state: store.NewOfLevel(store.MinLevel + 1)}}
 	setLevel(n.state, store.MinLevel, age)
 	g := New(n, false, slog.New(slog.DiscardHandler))
 	g.levelOf = func(c *trivetpb.Command) (uint64, string) {

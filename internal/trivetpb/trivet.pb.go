@@ -9707,7 +9707,7 @@ type HelloReply struct {
 	// named is true if the latest committed configuration includes the caller with its data
 	// directory.
 	Named bool `protobuf:"varint,27,opt,name=named,proto3" json:"named,omitempty"`
-	// append_frames is true if the responder accepts AppendRequests on a Raft stream.
+	// append_frames is no longer set or read: every responder accepts AppendRequests on a Raft stream.
 	AppendFrames bool `protobuf:"varint,28,opt,name=append_frames,json=appendFrames,proto3" json:"append_frames,omitempty"`
 	// cluster_id is the responding member's; empty while it is bootstrapping.
 	ClusterId string `protobuf:"bytes,29,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -9715,7 +9715,7 @@ type HelloReply struct {
 	Seen *Progress `protobuf:"bytes,30,opt,name=seen,proto3" json:"seen,omitempty"`
 	// progress is the responding member's own.
 	Progress *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
-	// progress_notices is true if the member can report that it is still receiving or handling a request.
+	// progress_notices is no longer set or read: every responder reports that it is still handling a request.
 	ProgressNotices bool `protobuf:"varint,32,opt,name=progress_notices,json=progressNotices,proto3" json:"progress_notices,omitempty"`
 	// admitted is true if the configuration at config_index is not older than the responder's own admission.
 	Admitted bool `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
@@ -10952,7 +10952,7 @@ func (x *ForwardReply) GetIndex() uint64 {
 type ReadIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// term is the requester's term, read after all the reads in this request started, so it replaces
-	// a ConfirmRequest. Older versions send 0.
+	// a ConfirmRequest.
 	Term          uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11503,12 +11503,11 @@ type ActivitySample struct {
 	// leads is true if the member was the leader of term at the end of the interval.
 	Leads bool   `protobuf:"varint,8,opt,name=leads,proto3" json:"leads,omitempty"`
 	Term  uint64 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`
-	// silent lists the members that have refused a connection, or have not responded for several seconds. Older members
-	// set it only while they lead.
+	// silent lists the members that have refused a connection, or have not responded for several seconds.
 	Silent []string `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
-	// accepts_connections is true if the HTTP API was not near its connection limit. Older members omit it.
+	// accepts_connections is true if the HTTP API was not near its connection limit.
 	AcceptsConnections bool `protobuf:"varint,11,opt,name=accepts_connections,json=acceptsConnections,proto3" json:"accepts_connections,omitempty"`
-	// heard lists the members that responded. Older members omit it, and the fields below.
+	// heard lists the members that responded.
 	Heard []string `protobuf:"bytes,12,rep,name=heard,proto3" json:"heard,omitempty"`
 	// leader is the leader that the member knew at the end of the interval. If it knew none, leaderless is true.
 	Leader     string `protobuf:"bytes,13,opt,name=leader,proto3" json:"leader,omitempty"`
@@ -11679,7 +11678,7 @@ type MemberReply struct {
 	Resigned bool `protobuf:"varint,10,opt,name=resigned,proto3" json:"resigned,omitempty"`
 	// level is the highest feature level that the leader may enable automatically.
 	Level uint64 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`
-	// supported_level exceeds level if the member holds an upgrade. Older members omit it.
+	// supported_level exceeds level if the member holds an upgrade.
 	SupportedLevel uint64 `protobuf:"varint,40,opt,name=supported_level,json=supportedLevel,proto3" json:"supported_level,omitempty"`
 	// not_ready lists the reasons why the member cannot serve requests.
 	NotReady []string `protobuf:"bytes,41,rep,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`

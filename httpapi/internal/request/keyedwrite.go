@@ -12,8 +12,7 @@ import (
 //
 //   - An operation may be sent alone or as a batch of one.
 //   - A batch's fingerprint omits the guards in its headers.
-//   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. At
-//     feature level 10, a member of release 0.9 includes them in some fingerprints. It recognizes both forms.
+//   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards.
 //
 // A retry may also add a lock guard if the first attempt was a single operation, and had ownership guards but no
 // lock guard. All guards are then ignored when the retry is compared with the first attempt.
@@ -45,9 +44,8 @@ func (w KeyedWrite) Fingerprint() []byte {
 // HasOtherForms reports whether another attempt of the write can have another fingerprint.
 func (w KeyedWrite) HasOtherForms() bool { return w.Command.GetOp() != nil || w.hasOwnership() }
 
-// Matches reports whether an earlier attempt of the write can have had this fingerprint. tokenThen returns the token
-// of a guard's partition at the time of that attempt.
-func (w KeyedWrite) Matches(print []byte, tokenThen func(*trivetpb.Guard) uint64) bool {
+// Matches reports whether an earlier attempt of the write can have had this fingerprint.
+func (w KeyedWrite) Matches(print []byte) bool {
 	op := w.Command.GetOp()
 	matches := func(guards guardsFunc) bool {
 		return bytes.Equal(print, w.fingerprint(guards)) || op != nil &&
@@ -56,7 +54,7 @@ func (w KeyedWrite) Matches(print []byte, tokenThen func(*trivetpb.Guard) uint64
 	}
 	return matches(asSent) ||
 		op != nil && bytes.Equal(print, BatchFingerprint([]*trivetpb.BatchOp{{Op: op}})) ||
-		w.hasOwnership() && (matches(withoutOwnership) || matches(withTokens(tokenThen)))
+		w.hasOwnership() && matches(withoutOwnership)
 }
 
 // fingerprint returns the fingerprint of the form in which the write was sent.
@@ -78,17 +76,4 @@ func asSent(guards []*trivetpb.Guard) []*trivetpb.Guard { return guards }
 
 func withoutOwnership(guards []*trivetpb.Guard) []*trivetpb.Guard {
 	return slices.DeleteFunc(slices.Clone(guards), isOwnership)
-}
-
-// withTokens replaces the tokens of ownership guards.
-func withTokens(token func(*trivetpb.Guard) uint64) guardsFunc {
-	return func(guards []*trivetpb.Guard) []*trivetpb.Guard {
-		guards = slices.Clone(guards)
-		for i, g := range guards {
-			if isOwnership(g) {
-				guards[i] = &trivetpb.Guard{Pool: g.Pool, Partition: g.Partition, Token: token(g)}
-			}
-		}
-		return guards
-	}
 }

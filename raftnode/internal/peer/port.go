@@ -290,7 +290,6 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 		}
 	}
 	reply.Refused = refused
-	reply.AppendFrames, reply.ProgressNotices = refused == "", refused == "" // release 0.9 uses neither unless it is offered
 	if err := writeHello(c, &reply); err != nil {
 		return c, 0, Caller{}, err
 	}

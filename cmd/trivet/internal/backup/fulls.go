@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"trivet/client"
 	"trivet/internal/logstream"
 	"trivet/internal/trivetpb"
 	"trivet/store"
@@ -44,7 +43,7 @@ func (a *Archiver) Once(ctx context.Context, cluster string, progress func(bytes
 	t, err := a.spool(ctx, progress, func(ctx context.Context, h *trivetpb.SnapshotHeader) (err error) {
 		log := clusterLog{a.cfg.Source, cluster, h.Seed}
 		entry, err = log.entry(ctx, h.Index)
-		if err == nil || errors.Is(err, errUnproven) || errors.Is(err, client.ErrNotFound) {
+		if err == nil || errors.Is(err, errUnproven) {
 			archive, err = a.locate(ctx, log)
 		}
 		return err

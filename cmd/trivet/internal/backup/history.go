@@ -199,7 +199,7 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 	switch err = c.continues(ctx, newest); {
 	case errors.Is(err, errDiverged):
 		next.cause = causeRollback
-	case errors.Is(err, errUnproven), errors.Is(err, client.ErrNotFound):
+	case errors.Is(err, errUnproven):
 		next.cause = causeGap
 		a.update(func(r *Report) { r.Gaps++ })
 	default:

@@ -56,14 +56,11 @@ func isWrongCluster(err error) bool {
 	return errors.As(err, &e) && (e.Code == code || strings.Contains(e.Detail, code))
 }
 
-// explainSource adds a remedy to an authentication, permission or not-found error from the cluster. It returns
-// other errors unchanged.
+// explainSource adds a remedy to an authentication or permission error from the cluster. It returns other errors
+// unchanged.
 func explainSource(err error) error {
-	switch {
-	case errors.Is(err, client.ErrUnauthenticated), errors.Is(err, client.ErrPermissionDenied):
+	if errors.Is(err, client.ErrUnauthenticated) || errors.Is(err, client.ErrPermissionDenied) {
 		return fmt.Errorf("%w: backups require an admin token (trivet token create backup --admin)", err)
-	case errors.Is(err, client.ErrNotFound):
-		return fmt.Errorf("%w: the members are too old to serve their log: upgrade them first", err)
 	}
 	return err
 }
