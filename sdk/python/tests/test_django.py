@@ -7,7 +7,6 @@ import tempfile
 import traceback
 import unittest
 import uuid
-from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -18,12 +17,16 @@ from unittest import mock
 
 from django.conf import settings
 from django.contrib.sessions.backends.base import CreateError, UpdateError
+from django.contrib.sessions.backends.cache import KEY_PREFIX as CACHE
 from django.contrib.sessions.backends.cache import SessionStore as CacheSessionStore
+from django.core.cache import caches
 from django.core.cache.backends.base import CacheKeyWarning
+from django.core.cache.utils import make_template_fragment_key
 from django.core.exceptions import ImproperlyConfigured
-from django.test import override_settings
+from django.http import HttpResponse
+from django.test import RequestFactory, override_settings
+from django.views.decorators.cache import cache_page
 
-from tests.test_recovery import until
 from trivet import CallInfo, Client, TrivetError
 from trivet.django import _clients, _entries, _session_keys
 from trivet.django._pattern import Pattern
@@ -32,6 +35,7 @@ from trivet.django.sessions import SessionStore
 from trivet.testing import start_server
 
 settings.configure(SECRET_KEY="test")
+CACHED_DB = "django.contrib.sessions.cached_db"  # importing that engine needs its app
 
 
 class AsyncMethods:
@@ -225,33 +229,90 @@ class FullCacheTest(BackendTest):
         self.assertRaisesRegex(TrivetError, "quota", self.cache.set, "throttle", bytes(2000))
         self.assertEqual((self.cache.get("throttle"), self.marks()[self.prefix + "document"]), ([1], False))
 
-    def test_a_cache_that_an_earlier_release_left_full_becomes_evictable(self) -> None:
-        for room_bytes in (0, 1000):
-            with self.subTest(room_bytes=room_bytes):
-                self.cache.clear()
-                self.set_quota(2**30)
-                self.cache.lock("lock").acquire()
-                store_unmarked(self.client, self.prefix)
-                quotas = self.client.request("GET", "/v1/quotas")["quotas"]
-                self.set_quota(room_bytes + next(q["used_bytes"] for q in quotas if q["prefix"] == self.prefix))
-                throttles = {f"throttle{n}": [n] for n in range(30)}
-                with mock.patch("trivet.django._unmarked._cursors", {}):
-                    for key, value in throttles.items():
-                        self.cache.set(key, value)
-                self.assertEqual(self.cache.get_many(throttles), throttles)
-                self.assertEqual((self.cache.get("count7"), round(self.cache.ttl("count7") / 3600)), (7, 1))
-                self.assertEqual([key for key, marked in self.marks().items() if not marked], ["lock"])
+    def test_an_entry_without_the_mark_is_read_and_gets_it_when_it_is_replaced(self) -> None:
+        self.client.put(self.prefix + ":1:old", _entries.dumps([1]))
+        self.assertEqual((self.cache.get("old"), self.marks()), ([1], {"old": False}))
+        self.cache.set("old", [2])
+        self.assertEqual(self.marks(), {"old": True})
 
 
-def store_unmarked(client: Client, prefix: str) -> None:
-    """Stores entries as release 0.9 does."""
-    values = {f"count{n}": n for n in range(200)} | {f"report{n}": bytes(3000) for n in range(200)}
-    client.txn(
-        then=[
-            {"op": "put", "key": f"{prefix}:1:{key}", "value64": b64encode(_entries.dumps(value)).decode(), "ttl": "1h"}
-            for key, value in values.items()
-        ]
-    )
+class CachedSessionTest(BackendTest):
+    """Django's engines `cache` and `cached_db`. test_django_packages.py has the database that the second needs."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        backend = {"BACKEND": "trivet.django.cache.TrivetCache", "OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "a"}
+        options = override_settings(CACHES={"default": backend}, ALLOWED_HOSTS=["*"], USE_I18N=False)
+        options.enable()
+        self.addCleanup(options.disable)
+        self.cache = self.wrap(caches["default"])
+
+    def open(self, key: str | None = None) -> Any:
+        return self.wrap(CacheSessionStore(key))
+
+    def login(self, size: int = 0) -> str:
+        session = self.open()
+        session.update({"user": "ann", "token": "x" * size})
+        session.save()
+        return session.session_key
+
+    def store_old(self, name: str) -> None:
+        """Stores a session as release 0.10 does."""
+        self.client.put(f"{self.prefix}a:1:{name}", _entries.dumps({"user": "old"}), ttl=7200, evictable=True)
+
+    def stored(self) -> dict[str, bool]:
+        return {item.key.removeprefix(f"{self.prefix}a:1:"): item.evictable for item in self.client.list(self.prefix)}
+
+    def test_no_key_is_a_cookie_but_a_listed_key_can_be_deleted(self) -> None:
+        cookie = self.login()
+        self.cache.set(CACHED_DB + cookie, {"user": "ann"})
+        self.assertEqual(self.open(cookie).get("user"), "ann")
+        names = self.cache.keys("django.contrib.sessions.*")
+        self.assertEqual(list(self.stored().items()), [(names[0], True), (names[1], False)])
+        self.assertNotIn(cookie, repr(names))
+        for name in names:
+            self.assertFalse(any(self.open().exists(name[start:]) for start in range(len(name))))
+        self.assertEqual((self.cache.delete_many(names), self.stored()), (2, {}))
+        self.open().delete("../\udcff" * 3)
+
+    def test_an_old_session_keeps_its_key_until_its_logout(self) -> None:
+        cookie = "c" * 32
+        self.store_old(CACHE + cookie)
+        self.assertRaises(CreateError, self.open(cookie).save, must_create=True)
+        self.assertEqual((self.cache.touch(CACHE + cookie, 3600), self.cache.ttl(CACHE + cookie) > 0), (True, True))
+        session = self.open(cookie)
+        session.update({"cart": "mug"})
+        session.save()
+        self.assertEqual(self.open(cookie).load(), {"user": "old", "cart": "mug"})
+        self.assertEqual(self.stored(), {CACHE + cookie: False})
+        session.flush()
+        self.assertEqual(self.stored(), {})
+
+    def test_a_logout_deletes_both_keys_and_the_old_key_of_a_copy_is_never_read(self) -> None:
+        for name in (CACHE + "c" * 32, CACHED_DB + "c" * 32):
+            for delete in (self.cache.delete, lambda name: self.cache.delete_many([name])):
+                self.cache.set(name, {"user": "new"})
+                self.store_old(name)
+                self.assertEqual((self.cache.get(name), delete(name), self.stored()), ({"user": "new"}, 1, {}))
+        self.store_old(name)
+        self.assertEqual((self.cache.get(name), self.cache.get_many([name])), (None, {}))
+
+    def test_pages_evict_no_session_and_are_served_while_sessions_fill_the_quota(self) -> None:
+        self.set_quota(30_000)
+        view = cache_page(3600)(lambda request: HttpResponse(bytes(3000)))
+        cookie = self.login(1500)
+        for n in range(20):
+            view(RequestFactory().get(f"/?n={n}"))
+        self.assertEqual(self.open(cookie).get("user"), "ann")
+        with self.assertRaisesRegex(TrivetError, "quota"):
+            for _ in range(100):
+                self.login(500)
+        with self.assertLogs("trivet", "WARNING"), mock.patch.object(TrivetCache, "_warned", -1e9):
+            self.assertEqual(view(RequestFactory().get("/")).status_code, 200)
+            for name in (make_template_fragment_key("menu"), CACHED_DB + cookie):
+                self.assertFalse(stores(self.cache, name, bytes(3000)))
+        self.assertRaisesRegex(TrivetError, "quota", self.cache.set, "throttle", bytes(3000))
+        self.assertEqual(self.open(cookie).get("user"), "ann")
 
 
 class WholeStoreTest(BackendTest):
@@ -275,19 +336,6 @@ class WholeStoreTest(BackendTest):
         self.assertTrue(all(stores(cache, n, bytes(50_000)) for n in range(40)))
         client.put("order", bytes(900_000))
         self.assertEqual(list(cache.get_many(["throttle", *range(40)])), ["throttle", 38, 39])
-
-    def test_works_through_an_upgrade_of_the_cluster(self) -> None:
-        client, cache = self.start("--quota 1MiB --hold-level 11")
-        store_unmarked(client, "cache/")
-        with cache.lock("report"):
-            cache.set("throttle", [1])
-            self.assertTrue(all(stores(cache, f"views.{n}", bytes(50_000)) for n in range(40)))
-        self.assertEqual(cache.get_many(["throttle", "count7"]), {"throttle": [1], "count7": 7})
-        self.assertFalse(any(item.evictable for item in client.list("cache/")))
-
-        client.request("POST", "/v1/cluster/finalize", repeatable=True)
-        until(lambda: cache.set("new", 1) or all(item.evictable for item in client.list("cache/")))
-        self.assertEqual(cache.get("throttle"), [1])
 
 
 class RedisMethodsTest(BackendTest):
@@ -588,6 +636,10 @@ class AsyncCacheTest(CacheTest):
 
 
 class AsyncFullCacheTest(FullCacheTest):
+    wrap = AsyncMethods
+
+
+class AsyncCachedSessionTest(CachedSessionTest):
     wrap = AsyncMethods
 
 

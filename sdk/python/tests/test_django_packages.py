@@ -9,10 +9,12 @@ import signal
 import unittest
 import uuid
 from collections.abc import Iterator
+from unittest import mock
 
 import django
 from django.conf import settings
 from django.contrib.auth import get_user_model
+from django.core.cache import cache
 from django.core.management import call_command
 from django.test import Client, override_settings
 
@@ -27,7 +29,13 @@ settings.configure(
     ALLOWED_HOSTS=["testserver"],
     ROOT_URLCONF="tests.apps.throttled_site",
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
-    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "allauth", "allauth.account"],
+    INSTALLED_APPS=[
+        "django.contrib.auth",
+        "django.contrib.contenttypes",
+        "django.contrib.sessions",
+        "allauth",
+        "allauth.account",
+    ],
     MIDDLEWARE=[
         "django.contrib.sessions.middleware.SessionMiddleware",
         "django.contrib.auth.middleware.AuthenticationMiddleware",
@@ -104,6 +112,18 @@ class PackagesTest(unittest.TestCase):
             self.assertEqual(user.log_in(), 302)
             self.flood(30, 5000)
         self.assertEqual([user.get("/me").content.decode() for user in users], [user.name for user in users])
+
+    @override_settings(SESSION_ENGINE="django.contrib.sessions.backends.cached_db")
+    def test_a_session_in_the_database_has_a_hashed_copy_and_needs_no_room_for_it(self) -> None:
+        user = Visitor("192.0.2.1")
+        self.assertEqual(user.log_in(), 302)
+        keys = " ".join(item.key for item in self.server.client.list("cache/"))
+        self.assertIn("sessions.cached_db", keys)
+        self.assertNotIn(user.cookies["sessionid"].value, keys)
+        cache.clear()
+        self.server.client.request("PUT", "/v1/quotas", query={"prefix": "cache/"}, body={"limit_bytes": 1})
+        with mock.patch("trivet.django.cache.log"):
+            self.assertEqual(user.get("/me").content.decode(), user.name)
 
     def test_an_outage_admits_nobody_and_forgets_nothing(self) -> None:
         user, throttled = Visitor("192.0.2.1"), Visitor("192.0.2.2")

@@ -1,6 +1,5 @@
 """The result of `cache.lock`, which has the methods of django-redis's locks."""
 
-import functools
 import json
 import math
 import secrets
@@ -9,6 +8,7 @@ import time
 from types import SimpleNamespace
 
 from .._runtime import run
+from ._cache_keys import Key
 from ._clients import Operation, missing, with_ttl
 from ._entries import Entries
 
@@ -56,8 +56,7 @@ class CacheLock:
         deadline = math.inf if blocking_timeout is None else time.monotonic() + blocking_timeout
         token = json.dumps(secrets.token_hex(16))
         put = with_ttl({"op": "put", "key": self._key, "value": token}, self.timeout)  # a lock is never evictable
-        take = functools.partial(self._entries.trivet.txn, if_=[missing(self._key)], then=[put])
-        while not run(self._entries.with_room(take)).succeeded:
+        while not run(self._entries.trivet.txn(if_=[missing(self._key)], then=[put])).succeeded:
             if not blocking or time.monotonic() + sleep > deadline:
                 return False
             time.sleep(sleep)
@@ -80,7 +79,7 @@ class CacheLock:
         """Adds seconds to the time left, or replaces it."""
         if self.timeout is None:
             raise LockError("a lock without a timeout cannot be extended")
-        left = 0 if replace_ttl else run(self._entries.remaining(self._key))
+        left = 0 if replace_ttl else run(self._entries.remaining(Key(self._key)))
         self._apply_if_owned(with_ttl({"op": "touch", "key": self._key}, left + additional_time))
         return True
 

@@ -46,8 +46,7 @@ def _create(kind: type[Calls], endpoints: str) -> Calls:
     if endpoints:
         options["endpoints"] = endpoints
     client = kind(**options)
-    # Django's engines cache and cached_db put cookies into the cache's keys. So does a session that has not migrated.
-    client._api.secret_keys = True
+    client._api.secret_keys = True  # the old key of a session contains its cookie
     return client
 
 

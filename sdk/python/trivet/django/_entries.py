@@ -3,7 +3,7 @@
 import math
 import pickle
 from base64 import b64encode
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any
@@ -13,16 +13,14 @@ from .._calls import MAX_OPERATIONS, Calls
 from .._errors import TrivetError
 from .._json import encode
 from .._runtime import TICK, T
-from .._values import key_of
-from ._clients import Operation, end_after, exists, expiring, read, unchanged
-from ._unmarked import Unmarked, may_lack_eviction
+from .._values import Item, key_of
+from ._cache_keys import Key
+from ._clients import end_after, exists, expiring, read, unchanged
 
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
 _LISTED_AT_ONCE = 5000
 _RAW_BYTES = 4096  # from this size, a single value travels as it is, rather than as Base64 in JSON
-_PAGE_NAME = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
 _PAGE_BYTES = 1024
-_SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's engines cache and cached_db
 
 
 def dumps(value: object) -> bytes:
@@ -34,17 +32,17 @@ def _loads(stored: object) -> Any:
     return pickle.loads(stored) if isinstance(stored, bytes) else stored
 
 
-def _padded(key: str, value: bytes) -> bytes:
+def _padded(key: Key, value: bytes) -> bytes:
     """Keeps pages and their small entries for headers, which any visitor can add, out of the size classes of throttles.
 
     Unpickling ignores trailing bytes.
     """
-    return value.ljust(_PAGE_BYTES, b"\0") if _PAGE_NAME in key and value.startswith(pickle.PROTO) else value
+    return value.ljust(_PAGE_BYTES, b"\0") if key.is_page and value.startswith(pickle.PROTO) else value
 
 
-def _is_only_copy(key: str) -> bool:
-    """Reports whether the key holds a session of Django's engine `cache`, as opposed to `cached_db`."""
-    return _SESSION_NAME in key and f"{_SESSION_NAME}d_db" not in key
+def _is_evictable(key: Key, value: bytes) -> bool:
+    is_lock = value.startswith(b'"')  # a touch can rewrite one
+    return not (is_lock or key.is_only_copy)
 
 
 @dataclass(frozen=True)
@@ -56,43 +54,41 @@ class Entries:
     on_drop: Callable[[TrivetError], None]
     """Is told why a value was not stored."""
 
-    async def get(self, key: str, default: object) -> Any:
-        data = await self.trivet.get_bytes(key)
+    async def get(self, key: Key, default: object) -> Any:
+        if key.reads_old_name:
+            return (await self.get_many({key: key})).get(key, default)
+        data = await self.trivet.get_bytes(key.name)
         if data is None:
             return default
         return pickle.loads(data) if data.startswith(pickle.PROTO) else self.trivet._api.decode(data)
 
-    async def get_many(self, keys: Mapping[T, str]) -> dict[T, Any]:
-        items = await self.trivet.get_many(keys.values())
-        return {name: _loads(item.value) for name, item in zip(keys, items, strict=True) if item}
+    async def get_many(self, keys: Mapping[T, Key]) -> dict[T, Any]:
+        items = await self._find([name for key in keys.values() for name in key.candidates])
+        found = {given: [items[name] for name in key.candidates if name in items] for given, key in keys.items()}
+        return {given: _loads(copies[0].value) for given, copies in found.items() if copies}
 
-    async def put(self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None = None) -> bool:
+    async def _find(self, names: Sequence[str]) -> dict[str, Item]:
+        """Returns the items that exist. No URL contains their names, because proxies log URLs."""
+        return {name: item for name, item in zip(names, await self.trivet.get_many(names), strict=True) if item}
+
+    async def _locate(self, key: Key) -> str:
+        """Returns the key to write. A session that has an old key keeps it, so that older instances find it.
+
+        No write names an old key that does not exist, because that would put a cookie into the members' logs.
+        """
+        return next(iter(await self._find(key.candidates)), key.name) if key.reads_old_name else key.name
+
+    async def put(self, values: Mapping[Key, bytes], timeout: float | None, if_revision: int | None = None) -> bool:
         """Reports whether the values were stored. A condition applies to a single value. It raises if they do not fit."""
         if sum(map(len, values.values())) > _MAX_REQUEST_BYTES:  # the refusal of a huge request could be lost
             raise TrivetError({"code": "too_large", "detail": "the value exceeds the cluster's limit"})
-        padded = {key: _padded(key, value) for key, value in values.items()}
-        return await self.with_room(lambda: self._put_marked(padded, timeout, if_revision))
-
-    async def _put_marked(self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None) -> bool:
-        unmarked = Unmarked(self.trivet, self.prefix)
-        is_lock = next(iter(values.values())).startswith(b'"')  # a touch can rewrite one
-        try:
-            stored = await self._put(values, timeout, if_revision, evictable=not is_lock)
-        except TrivetError as error:
-            if not may_lack_eviction(error):
-                raise
-            unmarked.forget()
-            return await self._put(values, timeout, if_revision, evictable=False)
-        await unmarked.mark_if_needed()
-        return stored
-
-    async def _put(
-        self, values: Mapping[str, bytes], timeout: float | None, if_revision: int | None, evictable: bool
-    ) -> bool:
-        key, value = next(iter(values.items()))
+        entries = [(await self._locate(k), _padded(k, v), _is_evictable(k, v)) for k, v in values.items()]
+        key, value, evictable = entries[0]
         if len(values) > 1 or len(value) < _RAW_BYTES or (timeout is not None and timeout <= 0):
-            put: Operation = {"op": "put", "evictable": True} if evictable else {"op": "put"}
-            puts = [expiring({**put, "key": k, "value64": b64encode(v).decode()}, timeout) for k, v in values.items()]
+            puts = [
+                expiring({"op": "put", "key": k, "value64": b64encode(v).decode(), "evictable": mark}, timeout)
+                for k, v, mark in entries
+            ]
             only_if = [] if if_revision is None else [unchanged(key, if_revision)]
             return (await self.trivet.txn(if_=only_if, then=puts)).succeeded
         condition: dict[str, Any] = {} if if_revision is None else {"if_revision": if_revision}
@@ -105,7 +101,7 @@ class Entries:
             return False
         return True
 
-    async def set(self, key: str, value: object, timeout: float | None, only_if_missing: bool) -> bool:
+    async def set(self, key: Key, value: object, timeout: float | None, only_if_missing: bool) -> bool:
         """Reports whether the value was stored."""
         if not only_if_missing:
             dropped = await self.set_many({key: dumps(value)}, timeout)
@@ -113,11 +109,11 @@ class Entries:
         try:
             return await self.put({key: dumps(value)}, timeout, if_revision=0)
         except TrivetError as error:
-            self._drop_or_raise([key], error)
+            self._drop_or_raise(key, error)
             return False
 
-    async def set_many(self, values: Mapping[str, bytes], timeout: float | None) -> list[str]:
-        """Returns the keys whose values are too large. Their previous values are deleted, so none is served stale."""
+    async def set_many(self, values: Mapping[Key, bytes], timeout: float | None) -> list[Key]:
+        """Returns the keys whose values were dropped. Their previous values are deleted, so none is served stale."""
         keys = list(values)
         if not keys:
             return []
@@ -126,8 +122,10 @@ class Entries:
                 await self.put(values, timeout)
                 return []
             except TrivetError as error:
-                if error.code not in ("too_large", "quota_exceeded") or len(keys) == 1:
-                    self._drop_or_raise(keys, error)
+                if error.code not in ("too_large", "quota_exceeded"):
+                    raise
+                if len(keys) == 1:
+                    self._drop_or_raise(keys[0], error)
                     await self.delete_many(keys)
                     return keys
         dropped = []
@@ -135,26 +133,28 @@ class Entries:
             dropped += await self.set_many({key: values[key] for key in half}, timeout)
         return dropped
 
-    async def touch(self, key: str, timeout: float | None) -> bool:
+    async def touch(self, key: Key, timeout: float | None) -> bool:
         """Only a put changes an expiry time. Its condition keeps it from undoing a concurrent write or delete."""
         deadline = monotonic() + self.trivet._api.timeout(None)
-        item = await self.trivet.get(key)
+        name = await self._locate(key)
+        item = await self.trivet.get(name)
         while item:
             stored = item.value if isinstance(item.value, bytes) else encode(item.value)
             if await self.put({key: stored}, timeout, if_revision=item.mod_revision):
                 return True
             if monotonic() > deadline:
                 raise TrivetError({"code": "unavailable", "detail": "the entry changes too often to be touched"})
-            item = await self.trivet.get(key)
+            item = await self.trivet.get(name)
             if item and timeout and item.remaining and abs(item.remaining - timeout) < min(1, timeout / 20):
                 return True  # a concurrent call has set the same timeout, as is usual for a busy counter
         return False
 
-    async def remaining(self, key: str) -> float:
+    async def remaining(self, key: Key) -> float:
         """Returns the seconds until a key expires: 0 if it is missing, and infinity if it has no timeout."""
         deadline = monotonic() + self.trivet._api.timeout(None)
+        name = await self._locate(key)
         while monotonic() < deadline:
-            (item,) = (await read(self.trivet, [{"op": "get", "key": key}]))["results"]
+            (item,) = (await read(self.trivet, [{"op": "get", "key": name}]))["results"]
             if item["status"] == 404:
                 return 0
             if not item.get("lease"):
@@ -165,9 +165,6 @@ class Entries:
         raise TrivetError({"code": "unavailable", "detail": "the member is too far behind to know the time left"})
 
     async def incr(self, key: str, delta: int, if_missing: Exception) -> Any:
-        return await self.with_room(lambda: self._incr(key, delta, if_missing))
-
-    async def _incr(self, key: str, delta: int, if_missing: Exception) -> Any:
         def increase(stored: object) -> bytes:
             if stored is None:
                 raise if_missing
@@ -185,13 +182,19 @@ class Entries:
         stored = await self.trivet.update(key, increase)  # such as a float, or an integer beyond 64 bits
         return pickle.loads(stored) if stored.startswith(pickle.PROTO) else int(stored)
 
-    async def delete_many(self, keys: Sequence[str]) -> int:
-        """Returns how many of the keys, which must be distinct, existed."""
-        deleted = 0
-        for start in range(0, len(keys), MAX_OPERATIONS):
-            deletes = [{"op": "delete", "key": key} for key in keys[start : start + MAX_OPERATIONS]]
-            deleted += sum(result["deleted"] for result in (await self.trivet.txn(then=deletes)).results)
-        return deleted
+    async def delete(self, key: Key) -> bool:
+        return await self.delete_many([key]) > 0 if key.old_name else await self.trivet.delete(key.name)
+
+    async def delete_many(self, keys: Sequence[Key]) -> int:
+        """Returns how many of the entries, which must be distinct, existed."""
+        old = await self._find([key.old_name for key in keys if key.old_name])
+        names = list(dict.fromkeys([*(key.name for key in keys), *old]))
+        deleted = set[str]()
+        for start in range(0, len(names), MAX_OPERATIONS):
+            part = names[start : start + MAX_OPERATIONS]
+            results = (await self.trivet.txn(then=[{"op": "delete", "key": name} for name in part])).results
+            deleted.update(name for name, result in zip(part, results, strict=True) if result["deleted"])
+        return sum(key.name in deleted or key.old_name in deleted for key in keys)
 
     async def list_keys(self, prefix: str, after: str | None) -> list[str]:
         """Returns the next page of keys, which is empty at the end."""
@@ -204,26 +207,11 @@ class Entries:
             await self.trivet.txn(then=[{"op": "delete", "start": self.prefix, "end": key_of(page["items"][-1])}])
         await self.trivet.txn(then=[{"op": "delete", "prefix": self.prefix}])
 
-    async def with_room(self, write: Callable[[], Awaitable[T]]) -> T:
-        """Runs a write. The cluster evicts entries before it refuses one, so only unmarked ones can be in the way."""
-        unmarked, more = Unmarked(self.trivet, self.prefix), True
-        deadline = monotonic() + self.trivet._api.timeout(None)
-        while True:
-            try:
-                return await write()
-            except TrivetError as error:
-                if error.code != "quota_exceeded" or not more or monotonic() > deadline:
-                    raise
-                try:
-                    more = await unmarked.make_room()
-                except TrivetError:
-                    raise error from None
-
-    def _drop_or_raise(self, keys: Sequence[str], error: TrivetError) -> None:
-        """Only a value that is too large for any cache may be dropped. Dropping a throttle would turn it off.
+    def _drop_or_raise(self, key: Key, error: TrivetError) -> None:
+        """A value that finds no room is dropped only if Django rebuilds it. Dropping a throttle would turn it off.
 
         Dropping a session would log its user out, or make Django try 10,000 other keys for a new one.
         """
-        if error.code != "too_large" or any(map(_is_only_copy, keys)):
+        if key.is_only_copy or not (error.code == "too_large" or (error.code == "quota_exceeded" and key.is_rebuilt)):
             raise error
         self.on_drop(error)

@@ -21,7 +21,7 @@ _MOVE_ATTEMPTS = 100
 
 
 def hashed_name(session_id: str) -> str:
-    return _HASH_MARK + hashlib.sha256(session_id.encode()).hexdigest()
+    return _HASH_MARK + hashlib.sha256(session_id.encode(errors="surrogatepass")).hexdigest()
 
 
 def signed_data(document: object) -> str | None:

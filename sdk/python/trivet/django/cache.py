@@ -12,6 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from .._calls import Calls
 from .._errors import TrivetError, log
 from .._runtime import run
+from ._cache_keys import Key, key_for
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
 from ._clients import async_client, blocking_client, checked_prefix
 from ._entries import Entries, dumps
@@ -27,9 +28,10 @@ _WARNING_INTERVAL_SECONDS = 60
 class TrivetCache(BaseCache):
     """Keeps its entries below `OPTIONS["prefix"]`, which is `cache/` by default. `LOCATION` replaces the endpoints.
 
-    Values are pickled, so whoever can write below the prefix can run code in this process. The cluster evicts entries, but
-    no locks, to make room. A write that still finds none raises an error. A value that is too large is not stored, and
-    the one that it was to replace is deleted. `add` and `incr` are atomic.
+    Values are pickled, so whoever can write below the prefix can run code in this process. The cluster evicts entries to
+    make room, but no locks, and no sessions of Django's engine `cache`. A write that still finds none raises an error,
+    unless Django can rebuild its value, as it can a page. Such a value, or one that is too large, is not stored, and the
+    one that it was to replace is deleted. `add` and `incr` are atomic.
 
     `ttl`, `keys`, `delete_pattern`, `lock` and `set(nx=True)` work as in django-redis.
     """
@@ -108,16 +110,16 @@ class TrivetCache(BaseCache):
         return await self._async().touch(self._key(key, version), self._seconds(timeout))
 
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> Any:
-        return run(self._blocking().incr(self._key(key, version), delta, ValueError(f"Key '{key}' not found")))
+        return run(self._blocking().incr(self._name(key, version), delta, ValueError(f"Key '{key}' not found")))
 
     async def aincr(self, key: object, delta: int = 1, version: int | None = None) -> Any:
-        return await self._async().incr(self._key(key, version), delta, ValueError(f"Key '{key}' not found"))
+        return await self._async().incr(self._name(key, version), delta, ValueError(f"Key '{key}' not found"))
 
     def delete(self, key: object, version: int | None = None) -> bool:
-        return run(blocking_client(self._endpoints).delete(self._key(key, version)))
+        return run(self._blocking().delete(self._key(key, version)))
 
     async def adelete(self, key: object, version: int | None = None) -> bool:
-        return await async_client(self._endpoints).delete(self._key(key, version))
+        return await self._async().delete(self._key(key, version))
 
     def delete_many(self, keys: Iterable[object], version: int | None = None) -> int:
         """Returns the number of deleted entries."""
@@ -154,7 +156,7 @@ class TrivetCache(BaseCache):
         `prefix` replaces `KEY_PREFIX`. `itersize` has no effect.
         """
         pages = self._matching(pattern, version, self.key_prefix if prefix is None else prefix)
-        return sum(run(self._blocking().delete_many(page)) for page in pages)
+        return sum(run(self._blocking().delete_many(list(map(Key, page)))) for page in pages)
 
     def lock(
         self,
@@ -170,7 +172,7 @@ class TrivetCache(BaseCache):
         """Returns a lock that is not acquired yet. Without a timeout, it stays held if its holder crashes."""
         return CacheLock(
             self._blocking(),
-            self._key(key, version),
+            self._name(key, version),
             timeout=self._seconds(timeout),
             sleep=sleep,
             blocking=blocking,
@@ -187,7 +189,10 @@ class TrivetCache(BaseCache):
     def _entries(self, trivet: Calls) -> Entries:
         return Entries(trivet, self._prefix, self._warn_of_drop)
 
-    def _key(self, key: object, version: int | None = None) -> str:
+    def _key(self, key: object, version: int | None) -> Key:
+        return key_for(key, lambda name: self._name(name, version))
+
+    def _name(self, key: object, version: int | None) -> str:
         """Replaces a name that the cluster would refuse with its hash."""
         name = str(self.make_and_validate_key(key, version))
         data = name.encode(errors="surrogatepass")
