@@ -36,7 +36,7 @@ app.get('/price/:id', async ({ params: { id } }, res) => {
   const cached = await trivet.get(`cache/${id}`);
   const price = cached?.value ?? Math.random();
   // A failed put must not fail the request.
-  if (!cached) await trivet.put(`cache/${id}`, price, { ttl: 60_000, evictable: true }).catch(console.error);
+  if (!cached) await trivet.put(`cache/${id}`, price, { ttl: '1m', evictable: true }).catch(console.error);
   res.json(price);
 });
 
@@ -50,7 +50,7 @@ const limiter = rateLimit({
 app.get('/limited/:key', limiter, (req, res) => res.sendStatus(200));
 
 // need: periodic
-trivet.every('tick', 2000);
+trivet.every('tick', '2s');
 trivet.work('tick', (job) => job.done([{ op: 'add', key: `ticks/${job.value}`, delta: 1 }]));
 
 // need: jobs

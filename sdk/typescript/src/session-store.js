@@ -1,6 +1,6 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
-/** @import { OpResult } from './types.js' */
+/** @import { Duration, OpResult } from './types.js' */
 /** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
 /** @typedef {{cookie?: Cookie | undefined}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
@@ -9,6 +9,7 @@
  * @typedef {any} Result
  */
 import { EventEmitter } from 'node:events';
+import { milliseconds } from './duration.js';
 import { baseStore } from './express-session.cjs';
 import { refuseUnknown, withoutNulls } from './options.js';
 import { SessionKeys } from './session-keys.js';
@@ -44,17 +45,16 @@ export class SessionStore extends EventEmitter {
    * @param {Trivet} trivet
    * @param {object} [options]
    * @param {string} [options.prefix] The default is `sessions/`.
-   * @param {number} [options.ttl] The idle time that ends a session whose cookie has no `maxAge`. The default is a day.
+   * @param {Duration} [options.ttl] The idle time that ends a session whose cookie has no `maxAge`. The default is a day.
    * @param {(session: S) => unknown} [options.owner] Returns the ID of a session's user, if any, for `destroyAllOf`.
    */
   constructor(trivet, options = {}) {
     super();
     refuseUnknown('the options', options, 'prefix', 'ttl', 'owner');
-    const { prefix = 'sessions/', ttl = dayMs, owner } = withoutNulls(options);
+    const { prefix = 'sessions/', owner } = withoutNulls(options);
+    const ttl = milliseconds('ttl', options.ttl) ?? dayMs;
     checkStore(trivet, prefix, 'sessions/shop/');
-    if (!(typeof ttl === 'number' && ttl >= 1000)) {
-      throw new RangeError('the TTL must be a number of milliseconds, and at least 1000');
-    }
+    if (!(ttl >= 1000)) throw new RangeError(`ttl must be at least a second, not ${ttl} ms`);
     if (owner !== undefined && typeof owner !== 'function') throw new TypeError('owner must be a function');
     this.#keys = new SessionKeys(trivet, prefix);
     this.#prefix = prefix;

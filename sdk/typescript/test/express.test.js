@@ -25,7 +25,7 @@ async function site(t, options) {
   const prefix = `${randomUUID()}/`;
   const events = new EventEmitter();
   const client = new Trivet({ timeout: 60_000, onCall: ({ op }) => ops.push(op) });
-  const store = new SessionStore(client, { prefix, ttl: 2 * hour, owner: (data) => data.user });
+  const store = new SessionStore(client, { prefix, ttl: '2h', owner: (data) => data.user });
   t.after(() => client.close());
   const get = await listen(
     t,

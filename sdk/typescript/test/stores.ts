@@ -5,7 +5,6 @@ import type { Trivet } from 'trivet-client';
 import { RateLimitStore, SessionStore } from 'trivet-client/express';
 
 export function middleware(trivet: Trivet): unknown[] {
-  // @ts-expect-error The TTL is in milliseconds.
   new SessionStore(trivet, { ttl: '1h' });
   // @ts-expect-error A limiter needs a prefix.
   new RateLimitStore(trivet);
