@@ -168,7 +168,7 @@ func (f *forwarding) accept(a *http.Response) error {
 	}
 	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after a 1xx response
 	if f.streamed != nil {
-		f.streamed.OnResponse(f.w, f.r, a.StatusCode)
+		f.streamed.OnResponse(f.w, f.r)
 	}
 	return nil
 }

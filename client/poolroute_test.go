@@ -44,6 +44,9 @@ type routed struct {
 	delay atomic.Pointer[func()]
 }
 
+// unreadResponseBytes is more than the buffers of a connection hold.
+const unreadResponseBytes = 8 << 20
+
 var lastRoutedHost atomic.Uint32
 
 func startRouted(t *testing.T, p *client.Pool) *routed {
@@ -74,6 +77,21 @@ func (in *routed) service(t *testing.T) http.HandlerFunc {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
+		if status, err := strconv.Atoi(r.URL.Query().Get("unread")); err == nil {
+			w.WriteHeader(status)
+			_, _ = w.Write(make([]byte, unreadResponseBytes))
+			return
+		}
+		if r.URL.Query().Has("raw") { // responds without net/http, which would close the body, and then reads it
+			conn, buffered, err := http.NewResponseController(w).Hijack()
+			if assert.NoError(t, err) {
+				defer conn.Close()
+				fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+				n, err := io.Copy(io.Discard, buffered)
+				fmt.Fprint(conn, n, err)
+			}
+			return
+		}
 		if r.URL.Query().Has("upgrade") {
 			in.served.Add(1)
 			conn, _, err := http.NewResponseController(w).Hijack()
@@ -98,6 +116,9 @@ func (in *routed) service(t *testing.T) http.HandlerFunc {
 			if status, err := strconv.Atoi(r.URL.Query().Get("early")); err == nil {
 				rc := http.NewResponseController(w)
 				_ = rc.EnableFullDuplex()
+				if r.Header.Get("Expect") != "" {
+					w.WriteHeader(http.StatusContinue)
+				}
 				if r.URL.Query().Has("length") {
 					w.Header().Set("Content-Length", fmt.Sprint(len(in.ID())+1+2*sha256.Size))
 				}
@@ -105,7 +126,9 @@ func (in *routed) service(t *testing.T) http.HandlerFunc {
 				_ = rc.Flush()
 			}
 			sum := sha256.New()
-			_, _ = io.Copy(sum, r.Body)
+			if _, err := io.Copy(sum, r.Body); err != nil {
+				fmt.Fprint(w, err)
+			}
 			fmt.Fprintf(w, "%s %x", in.ID(), sum.Sum(nil))
 			return
 		}
@@ -562,6 +585,57 @@ func TestPartitionOwnerMayRespondBeforeReadingAForwardedBody(t *testing.T) {
 			require.Equal(t, fmt.Sprintf("%s %x", two.ID(), sha256.Sum256(body)), string(text))
 		})
 	}
+}
+
+// offerBody posts a large body with "Expect: 100-continue". It returns the response and how many bytes were sent.
+func offerBody(t *testing.T, url string) (resp *http.Response, sent func() int64) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	t.Cleanup(cancel)
+	body := &countingReader{Reader: bytes.NewReader(make([]byte, 1<<20))}
+	req, err := http.NewRequestWithContext(ctx, "POST", url, body)
+	require.NoError(t, err)
+	req.ContentLength = 1 << 20
+	req.Header.Set("Expect", "100-continue")
+	resp, err = (&http.Transport{ExpectContinueTimeout: time.Hour}).RoundTrip(req)
+	require.NoError(t, err)
+	t.Cleanup(func() { resp.Body.Close() })
+	return resp, body.n.Load
+}
+
+type countingReader struct {
+	io.Reader
+	n atomic.Int64
+}
+
+func (r *countingReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.n.Add(int64(n))
+	return n, err
+}
+
+func TestResponseIsRelayedWholeIfTheOwnerDeclinesTheBody(t *testing.T) {
+	one, _, key := twoRouted(t)
+	client.WaitForContinue(t, time.Hour)
+	for _, status := range []int{http.StatusOK, http.StatusConflict} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			resp, sent := offerBody(t, fmt.Sprint(one.url, "/?unread=", status, "&key=", key))
+			require.Equal(t, status, resp.StatusCode)
+			n, err := io.Copy(io.Discard, resp.Body)
+			require.NoError(t, err)
+			require.EqualValues(t, unreadResponseBytes, n)
+			require.Zero(t, sent())
+		})
+	}
+}
+
+func TestOwnerDoesNotWaitForABodyThatItDeclined(t *testing.T) {
+	one, _, key := twoRouted(t)
+	client.WaitForContinue(t, time.Hour)
+	resp, _ := offerBody(t, one.url+"/?raw&key="+key)
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	require.Equal(t, "0 <nil>", string(text))
 }
 
 func TestForwardingAnOversizedBodyReturns413(t *testing.T) {

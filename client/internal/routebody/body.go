@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
@@ -74,14 +75,18 @@ func Reject(w http.ResponseWriter, err error) {
 }
 
 // Stream is a body being sent to one instance, which the transport reads in its own goroutine.
-// Stream waits for "100 Continue" itself, because http.Transport never sends the body to a handler
-// that starts its response before reading.
+//
+// If the caller sent Expect, the instance asks for the body with "100 Continue", or declines it by responding
+// first. Stream waits for that decision itself, because http.Transport does not report it.
 type Stream struct {
 	body io.Reader
-	// want closes wanted, which unblocks Read. over is canceled when forwarding ends.
-	wanted chan struct{}
-	want   func()
-	over   context.Context
+	// decision runs once, to ask for the body or to decline it. Asking closes wanted, which unblocks Read.
+	decision sync.Once
+	wanted   chan struct{}
+	// over is canceled when forwarding ends.
+	over context.Context
+	// conn is the connection to the instance. Only the goroutine that forwards the request uses it.
+	conn net.Conn
 	// end is the error that ended the body, or io.EOF if it was complete.
 	end atomic.Pointer[error]
 	// The server fills in trailerIn at the end of the body, and Read then copies it to TrailerOut, which the
@@ -94,7 +99,6 @@ type Stream struct {
 // forwarding ends.
 func StartStream(r *http.Request) (*http.Request, *Stream) {
 	s := &Stream{body: r.Body, wanted: make(chan struct{}), over: r.Context(), trailerIn: r.Trailer}
-	s.want = sync.OnceFunc(func() { close(s.wanted) })
 	if r.Header.Get("Expect") == "" {
 		s.want()
 	} else {
@@ -102,6 +106,7 @@ func StartStream(r *http.Request) (*http.Request, *Stream) {
 		context.AfterFunc(s.over, func() { timer.Stop() })
 	}
 	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
+		GotConn: func(info httptrace.GotConnInfo) { s.conn = info.Conn },
 		Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
 			if status == http.StatusContinue {
 				s.want()
@@ -111,6 +116,17 @@ func StartStream(r *http.Request) (*http.Request, *Stream) {
 	}))
 	r.Body = io.NopCloser(s)
 	return r, s
+}
+
+func (s *Stream) want() { s.decision.Do(func() { close(s.wanted) }) }
+
+// decline tells an instance that still reads the body that none will come.
+func (s *Stream) decline() {
+	s.decision.Do(func() {
+		if conn, ok := s.conn.(interface{ CloseWrite() error }); ok {
+			_ = conn.CloseWrite()
+		}
+	})
 }
 
 func (s *Stream) Read(p []byte) (int, error) {
@@ -123,6 +139,11 @@ func (s *Stream) Read(p []byte) (int, error) {
 		return 0, s.over.Err()
 	}
 	n, err := s.body.Read(p)
+	if errors.Is(err, http.ErrBodyReadAfterClose) {
+		// The response started just as ContinueTimeout ended, so net/http has closed the body. The transport
+		// would cut that response if Read failed before its end.
+		<-s.over.Done()
+	}
 	if err == io.EOF {
 		maps.Copy(s.TrailerOut, s.trailerIn)
 	}
@@ -134,10 +155,8 @@ func (s *Stream) Read(p []byte) (int, error) {
 }
 
 // OnResponse must be called before the owner's response is written to w.
-func (s *Stream) OnResponse(w http.ResponseWriter, r *http.Request, status int) {
-	if status < http.StatusMultipleChoices {
-		s.want()
-	}
+func (s *Stream) OnResponse(w http.ResponseWriter, r *http.Request) {
+	s.decline()
 	// To reuse an HTTP/1 connection, net/http discards the unread body when the response starts. An
 	// owner that is still reading would silently lose those bytes.
 	if s.end.Load() == nil && r.ProtoMajor == 1 {
