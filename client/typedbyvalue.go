@@ -2,10 +2,10 @@ package client
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync"
 )
 
@@ -79,13 +79,14 @@ func pointerMarshalersOf(t reflect.Type) pointerMarshalers {
 }
 
 func (m *pointerMarshalers) add(t reflect.Type) {
-	switch pointer := reflect.PointerTo(t); {
-	case hasMarshaler(t):
-	case hasMarshaler(pointer):
+	pointer := reflect.PointerTo(t)
+	switch byValue, byPointer := marshalerOf(t), marshalerOf(pointer); {
+	case byPointer != nil && byPointer != byValue:
 		m.present = true
-		if !pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) && !pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) {
+		if !slices.ContainsFunc(unmarshalerKinds, pointer.Implements) {
 			m.oneWay = t
 		}
+	case byValue != nil:
 	case t.Kind() == reflect.Array:
 		m.add(t.Elem())
 	case t.Kind() == reflect.Struct:

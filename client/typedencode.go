@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"reflect"
+	"slices"
 
 	"trivet/internal/jsondoc"
 )
@@ -25,16 +27,18 @@ func marshalDocument[T any](value *T) ([]byte, error) {
 
 // lostType returns the type of a struct in v that encodes as {} because its marshaler is skipped, or nil.
 func lostType(v reflect.Value, depth int) reflect.Type {
-	if depth == 0 || !v.IsValid() || hasMarshaler(v.Type()) {
+	if depth == 0 || !v.IsValid() || marshalerOf(v.Type()) != nil {
 		return nil
 	}
-	if hasMarshaler(reflect.PointerTo(v.Type())) {
-		if v.Kind() == reflect.Struct && !v.CanAddr() && v.CanInterface() && !v.IsZero() {
+	if marshalerOf(reflect.PointerTo(v.Type())) != nil {
+		if v.CanAddr() {
+			return nil
+		}
+		if v.Kind() == reflect.Struct && v.CanInterface() && !v.IsZero() {
 			if text, _ := json.Marshal(v.Interface()); string(text) == "{}" {
 				return v.Type()
 			}
 		}
-		return nil
 	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
@@ -60,6 +64,20 @@ func lostType(v reflect.Value, depth int) reflect.Type {
 	return nil
 }
 
-func hasMarshaler(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+// marshalerKinds are the interfaces that encoding/json calls, in the order in which it prefers them.
+var marshalerKinds = []reflect.Type{
+	reflect.TypeFor[jsonv2.MarshalerTo](), reflect.TypeFor[json.Marshaler](),
+	reflect.TypeFor[encoding.TextAppender](), reflect.TypeFor[encoding.TextMarshaler](),
+}
+
+var unmarshalerKinds = []reflect.Type{
+	reflect.TypeFor[jsonv2.UnmarshalerFrom](), reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler](),
+}
+
+// marshalerOf returns the interface through which encoding/json encodes t, or nil if t has no marshaler.
+func marshalerOf(t reflect.Type) reflect.Type {
+	if i := slices.IndexFunc(marshalerKinds, t.Implements); i >= 0 {
+		return marshalerKinds[i]
+	}
+	return nil
 }

@@ -3,6 +3,8 @@ package client_test
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
 	"math/big"
@@ -227,6 +229,109 @@ func TestViewStoresFieldsThatAPointerMarshalerOmits(t *testing.T) {
 		err := errorOfCall(client.JSON[mixed](c, "").Put(t.Context(), "d", mixed{account{"ann", "h"}, *big.NewInt(1)}))
 		require.ErrorIs(t, err, client.ErrDocument)
 		require.ErrorContains(t, err, "*client_test.account")
+	})
+}
+
+// These types hide Hash with the newer kinds of marshaler. A pointer to doubleAccount has a marshaler that
+// encoding/json prefers to that of the value.
+type (
+	streamedAccount struct{ Name, Hash string }
+	appendedAccount struct{ Name, Hash string }
+	doubleAccount   struct{ Name, Hash string }
+)
+
+func (a *streamedAccount) MarshalJSONTo(e *jsontext.Encoder) error {
+	return jsonv2.MarshalEncode(e, struct{ Name string }{a.Name})
+}
+
+func (a *appendedAccount) AppendText(b []byte) ([]byte, error) { return append(b, a.Name...), nil }
+
+func (a doubleAccount) MarshalJSON() ([]byte, error) { return json.Marshal(account(a)) }
+func (a *doubleAccount) MarshalJSONTo(e *jsontext.Encoder) error {
+	return (*streamedAccount)(a).MarshalJSONTo(e)
+}
+
+// These types have only private data, which only a pointer encodes.
+type (
+	streamedName struct{ name string }
+	appendedName struct{ name string }
+)
+
+func (v *streamedName) MarshalJSONTo(e *jsontext.Encoder) error {
+	return e.WriteToken(jsontext.String(v.name))
+}
+
+func (v *streamedName) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	return jsonv2.UnmarshalDecode(d, &v.name)
+}
+
+func (v *appendedName) AppendText(b []byte) ([]byte, error) { return append(b, v.name...), nil }
+
+// streamedCached is like cached.
+type streamedCached struct{ Name, Cache string }
+
+func (v *streamedCached) MarshalJSONTo(e *jsontext.Encoder) error {
+	return jsonv2.MarshalEncode(e, v.Name)
+}
+
+func (v *streamedCached) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	return jsonv2.UnmarshalDecode(d, &v.Name)
+}
+
+// wrappedNumber has a pointer marshaler, and a field that needs its own.
+type wrappedNumber struct{ N big.Int }
+
+func (v *wrappedNumber) MarshalJSON() ([]byte, error) { return v.N.MarshalJSON() }
+
+func requireRefusedAsEmpty[T any](t *testing.T, c *client.Client, value T) {
+	t.Helper()
+	err := errorOfCall(client.JSON[map[string]T](c, "").Put(t.Context(), "d", map[string]T{"a": value}))
+	require.ErrorContains(t, err, "would be stored as {}")
+}
+
+func TestViewLosesNoDataToAnyKindOfMarshaler(t *testing.T) {
+	const whole = `{"Name":"ann","Hash":"h"}`
+	for name, check := range map[string]func(*testing.T, *client.Client){
+		"MarshalJSONTo hides": func(t *testing.T, c *client.Client) {
+			requireStoredAs(t, c, streamedAccount{"ann", "h"}, whole)
+			requireUpdatedTo(t, c, whole, func(a *streamedAccount) { a.Hash = "i" }, `{"Name":"ann","Hash":"i"}`)
+		},
+		"AppendText hides":           func(t *testing.T, c *client.Client) { requireStoredAs(t, c, appendedAccount{"ann", "h"}, whole) },
+		"the preferred one hides":    func(t *testing.T, c *client.Client) { requireStoredAs(t, c, doubleAccount{"ann", "h"}, whole) },
+		"MarshalJSONTo in a map":     func(t *testing.T, c *client.Client) { requireRefusedAsEmpty(t, c, streamedName{"ann"}) },
+		"AppendText in a map":        func(t *testing.T, c *client.Client) { requireRefusedAsEmpty(t, c, appendedName{"ann"}) },
+		"within a skipped marshaler": func(t *testing.T, c *client.Client) { requireRefusedAsEmpty(t, c, wrappedNumber{*big.NewInt(1)}) },
+		"private data": func(t *testing.T, c *client.Client) {
+			requireStoredAs(t, c, streamedName{"ann"}, `"ann"`)
+			requireStoredAs(t, c, appendedName{"ann"}, `"ann"`)
+		},
+		"both directions": func(t *testing.T, c *client.Client) { requireStoredAs(t, c, streamedCached{"ann", "x"}, `"ann"`) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) { check(t, c) })
+		})
+	}
+}
+
+func TestUpdateFollowsTheNewerOptionsOfTags(t *testing.T) {
+	type open struct {
+		Name string         `json:"name"`
+		Rest map[string]any `json:",embed"`
+	}
+	type exact struct {
+		Name string `json:"name,case:strict"`
+	}
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		const stored = `{"id":9007199254740993,"name":"ann","x":1}`
+		requireUpdatedTo(t, c, stored, func(v *open) { v.Name = "bob" }, `{"id":9007199254740993,"name":"bob","x":1}`)
+		requireUpdatedTo(t, c, stored, func(v *open) { delete(v.Rest, "x") }, `{"id":9007199254740993,"name":"ann"}`)
+		requireUpdatedTo(t, c, `{"Name":"other","name":"ann"}`, func(v *exact) { v.Name = "bob" }, `{"Name":"other","name":"bob"}`)
+
+		// The member Name belongs to another program, so it must not be overwritten.
+		mustPut(t, c, "d", `{"Name":"other"}`)
+		_, err := client.JSON[exact](c, "").Update(t.Context(), "d", func(v *exact, _ bool) error { v.Name = "bob"; return nil })
+		require.ErrorIs(t, err, client.ErrDocument)
+		require.Equal(t, `{"Name":"other"}`, string(mustGet(t, c, "d").Value))
 	})
 }
 
