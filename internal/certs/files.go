@@ -146,11 +146,6 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	if err != nil {
 		return pair, fmt.Errorf("%s and %s do not match (%w): copy both again from their source", certPath, keyPath, err)
 	}
-	if pair.Leaf == nil { // Leaf is unset with GODEBUG=x509keypairleaf=0
-		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-			return pair, fmt.Errorf("%s is corrupt: %w", certPath, err)
-		}
-	}
 	return pair, nil
 }
 
