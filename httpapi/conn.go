@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
@@ -137,7 +138,7 @@ func (s *Server) unparsedResponse(status int, text string) (int, []listen.Field,
 func (s *Server) headersTooLarge() *trivetpb.Problem {
 	return &trivetpb.Problem{
 		Code:   trivetpb.Code_HEADERS_TOO_LARGE,
-		Detail: "the request line and headers are too long",
+		Detail: fmt.Sprintf("the request line and headers are too long, or have more than %d header values", http.DefaultMaxHeaderValueCount),
 		Limit:  uint64(s.cfg.MaxHeaderBytes),
 	}
 }

@@ -231,6 +231,17 @@ func TestMalformedHTTPRequestsGetErrorsInTheAPIsFormat(t *testing.T) {
 		require.Equal(t, "too_large", p.Code)
 		require.EqualValues(t, 32<<10, *p.Limit)
 	})
+	t.Run("too many header values", func(t *testing.T) {
+		withValues := func(n int) response {
+			c := d.dial()
+			c.send("GET /livez HTTP/1.1\r\nHost: x\r\n" + strings.Repeat("A: a\r\n", n-1) + "\r\n")
+			return c.receive("GET")
+		}
+		require.Equal(t, 200, withValues(500).status)
+		r := withValues(501)
+		require.Equal(t, 431, r.status)
+		require.Contains(t, r.problem(t).Detail, "more than 500 header values")
+	})
 	t.Run("a path that is too long", func(t *testing.T) {
 		c := d.dial()
 		c.send("GET /v1/kv/" + strings.Repeat("a", 40<<10) + " HTTP/1.1\r\nHost: x\r\n\r\n")
