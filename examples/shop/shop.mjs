@@ -1,4 +1,4 @@
-// The shop for Node 20 or later, with the same routes, flags and data as the Go version. See README.md.
+// The shop for Node.js 26 or later, with the same routes, flags and data as the Go version. See README.md.
 import { randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import { parseArgs } from 'node:util';

@@ -40,8 +40,8 @@ func TestGo(t *testing.T) {
 }
 
 func needNode(t *testing.T) {
-	if exec.Command("node", "-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)").Run() != nil {
-		t.Skip("Node 20 or later is not installed")
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skip("Node.js is not installed")
 	}
 }
 

@@ -19,8 +19,8 @@ const elections = (n, minutesAgo, cause = 'election') => Array(n).fill({ kind: '
 `
 
 func TestVerdictNamesTheWorstProblem(t *testing.T) {
-	if exec.Command("node", "-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)").Run() != nil {
-		t.Skip("Node 20 or later is not installed")
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skip("Node.js is not installed")
 	}
 	cases := []struct{ change, level, title, detail string }{
 		{``, "ok", "All three members are healthy.", "One can fail"},
