@@ -3,8 +3,8 @@
 GO         ?= go
 BIN        := bin
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-VERSITYGW  := github.com/versity/versitygw/cmd/versitygw@v1.8.0
-BUF        := github.com/bufbuild/buf/cmd/buf@v1.75.0
+VERSITYGW  := github.com/versity/versitygw/cmd/versitygw@v1.12.0
+BUF        := github.com/bufbuild/buf/cmd/buf@v1.76.0
 FUZZTIME   ?= 10s
 SEEDS      ?= 1000+200
 SEED       ?= 1

@@ -47,7 +47,7 @@ var etcdDiffers = []exception{
 const etcdctlEnv = "TRIVET_ETCDSUITES_ETCDCTL"
 
 func prepareEtcd(ctx context.Context, r *runner) error {
-	dir, err := r.copyModule(ctx, "go.etcd.io/etcd/tests/v3@v3.7.3", "source")
+	dir, err := r.copyModule(ctx, "go.etcd.io/etcd/tests/v3@v3.7.5", "source")
 	if err != nil {
 		return err
 	}

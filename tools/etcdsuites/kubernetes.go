@@ -9,7 +9,7 @@ import (
 var kubernetesSuite = suite{
 	name: "kubernetes",
 	prepare: func(ctx context.Context, r *runner) error {
-		dir, err := r.copyModule(ctx, "k8s.io/apiserver@v0.37.4", "source")
+		dir, err := r.copyModule(ctx, "k8s.io/apiserver@v0.38.0", "source")
 		if err != nil {
 			return err
 		}
