@@ -463,6 +463,7 @@ func (d *door) check(method string, r response) response {
 
 type problemJSON struct {
 	Type, Title, Detail, Code, Outcome string
+	Subcode                            string
 	Status                             int
 	Retryable                          bool
 	ModRevision                        *uint64 `json:"mod_revision"`
