@@ -1,7 +1,7 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Trivet } from './client.js' */
 /** @import { Compare, IndexSpec, Op, OpResult, Page, Txn, TxnResult } from './types.js' */
-/** @typedef {Pick<ApiOptions, 'timeout' | 'urgent'>} Turn The options of the requests of one call of `inOrder`. */
+/** @typedef {{deadline?: number}} Turn A call of `inOrder` has a deadline if it has waited for earlier ones. */
 /** @typedef {{key: string, document: unknown}[]} Documents */
 import { apiProperty } from './api.js';
 import { encodeTxn, keyOf } from './encoding.js';
@@ -59,9 +59,8 @@ export class SessionKeys {
   inOrder(key, write) {
     const api = this.#api;
     const earlier = this.#pendingWrites.get(key);
-    const deadline = now() + (api?.transport.config.timeout ?? 0);
-    // Only an urgent call can start while the client closes.
-    const written = earlier ? earlier.then(() => write({ urgent: true, timeout: deadline - now() })) : write({});
+    const turn = earlier && api ? { deadline: now() + api.transport.config.timeout } : {};
+    const written = earlier ? earlier.then(() => write(turn)) : write(turn);
     if (earlier) api?.finish(written);
     const ended = Promise.allSettled([written]).then(() => {
       if (this.#pendingWrites.get(key) === ended) this.#pendingWrites.delete(key);
@@ -76,15 +75,15 @@ export class SessionKeys {
    */
   async get(key) {
     await this.#pendingWrites.get(key);
-    return this.current(key);
+    return this.current(key, {});
   }
 
   /**
    * Is `get` without the wait, for use within `inOrder`.
-   * @type {(key: string) => Promise<OpResult | undefined>}
+   * @type {(key: string, turn: Turn) => Promise<OpResult | undefined>}
    */
-  async current(key) {
-    const item = await this.#trivet.get(key);
+  async current(key, { deadline }) {
+    const item = await (deadline ? this.#trivet.get(key, { timeout: timeLeft(deadline) }) : this.#trivet.get(key));
     if (!item?.value || !this.#owns(item.value)) return undefined;
     return { status: 200, json: item.value, mod_revision: item.modRevision, remaining_ms: item.remaining };
   }
@@ -215,8 +214,10 @@ export class SessionKeys {
   }
 
   /** @type {(txn: Txn, turn: Turn, label?: string) => Promise<TxnResult>} */
-  #write(txn, turn, label) {
-    return this.#send(txn, { ...turn, op: 'txn', label });
+  #write(txn, { deadline }, label) {
+    // Only an urgent call can start while the client closes.
+    const late = deadline ? { urgent: true, timeout: timeLeft(deadline) } : {};
+    return this.#send(txn, { ...late, op: 'txn', label });
   }
 
   /** @type {(txn: Txn, options: ApiOptions) => Promise<TxnResult>} */
@@ -224,6 +225,11 @@ export class SessionKeys {
     const request = { ...options, query, body: encodeTxn(txn) };
     return this.#api?.[options.op ? 'operate' : 'json']('POST', '/v1/txn', request) ?? this.#trivet.txn(txn);
   }
+}
+
+/** @type {(deadline: number) => number} */
+function timeLeft(deadline) {
+  return Math.max(deadline - now(), 1);
 }
 
 /** @type {(key: string) => Compare} */

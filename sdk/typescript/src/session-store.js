@@ -185,9 +185,9 @@ export class SessionStore extends EventEmitter {
       if (Math.abs(gain) <= ttl * slack) return;
       await Promise.resolve(); // express-session sends the headers right after this call
       if (gain > 0 && keepsOldCookie(id, data)) return;
-      let item = (stored?.id === id && stored.item) || (await this.#keys.current(key));
+      let item = (stored?.id === id && stored.item) || (await this.#keys.current(key, turn));
       while (item && !(await this.#keys.renew(key, ttl, item, turn))) {
-        item = await this.#keys.current(key);
+        item = await this.#keys.current(key, turn);
         if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) return; // another request has renewed it
       }
     });

@@ -165,6 +165,25 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual([await store.get('a'), await store.get('b')], [ann, null]);
   });
 
+  test('counts the wait for an earlier write toward the timeout', async (t) => {
+    const { store } = open(t);
+    const first = store.set('a', { ...ann });
+    const waiting = [store.touch('a', { ...ann }), store.destroy('a')];
+    const { send } = Transport.prototype;
+    const real = performance.now.bind(performance);
+    let skipped = 0;
+    const left = [];
+    t.mock.method(performance, 'now', () => real() + skipped);
+    t.mock.method(Transport.prototype, 'send', async function (call) {
+      if (skipped) left.push(call.deadline - performance.now());
+      const response = await send.call(this, call);
+      if (call.path !== '/v1/sessions') skipped = 30_000;
+      return response;
+    });
+    await Promise.all([first, ...waiting]);
+    assert.ok(left.length >= 3 && left.every((ms) => ms < 45_000), String(left));
+  });
+
   test('gives sessions and windows an end that no outage postpones', async (t) => {
     const { store, prefix } = open(t);
     await Promise.all(['saved', 'renewed'].map((id) => store.set(id, { ...ann })));

@@ -8,16 +8,15 @@ const [action, release] = process.argv.slice(2);
 const year = 365 * 24 * 3_600_000;
 const trivet = new Trivet({ timeout: 60_000 });
 const store = new SessionStore(trivet, { prefix: 'express/', owner: (data) => data.user });
-const get = promisify(store.get.bind(store));
 const ids = ['a-plain-session-id-of-32-letters', 'an ID/with ü'];
 
 if (action === 'write') {
   const cookie = { originalMaxAge: 10 * year, expires: new Date(Date.now() + 100 * year) };
   for (const id of ids) await promisify(store.set.bind(store))(id, { cookie, user: 'ann', cart: ['mug'] });
 } else {
-  for (const id of ids) assert.deepEqual((await get(id))?.cart, ['mug'], id);
+  for (const id of ids) assert.deepEqual((await store.get(id))?.cart, ['mug'], id);
   assert.equal(await store.destroyAllOf('ann'), ids.length);
-  for (const id of ids) assert.ok(!(await get(id)), `${id} has survived a logout everywhere`);
+  for (const id of ids) assert.ok(!(await store.get(id)), `${id} has survived a logout everywhere`);
 }
 
 await trivet.every('node-report', 50 * year, { signal: AbortSignal.timeout(1000) });
