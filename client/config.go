@@ -25,7 +25,7 @@ type Config struct {
 	// on http://127.0.0.1.
 	//
 	// All endpoints must belong to one cluster. The client binds to the first cluster that responds
-	// and rejects responses from any other with the code wrong_cluster.
+	// and rejects responses from any other with [ErrWrongCluster].
 	Endpoints []string
 	// Token is an optional API token that is sent with every request, except as described for TLS.
 	Token string

@@ -133,6 +133,9 @@ var (
 	// required minimum revision.
 	ErrNotFresh = errors.New("trivet: required revision not reached")
 
+	// ErrWrongCluster means that a member of another cluster responded. The error also matches ErrUnavailable.
+	ErrWrongCluster = errors.New("trivet: response from another cluster")
+
 	// ErrDocument means that a View could not decode, encode or update a value without loss, or that Patch
 	// found a value that is not valid JSON.
 	ErrDocument = errors.New("trivet: invalid document")
@@ -232,7 +235,7 @@ var sentinels = map[string][]error{
 	codeTimeout:      {ErrUnavailable},
 	codeUnavailable:  {ErrUnavailable},
 	codeBadResponse:  {ErrUnavailable},
-	codeWrongCluster: {ErrUnavailable},
+	codeWrongCluster: {ErrUnavailable, ErrWrongCluster},
 	codeLeaseLost:    {ErrLeaseLost},
 	codeLockLost:     {ErrLockLost},
 	codeJobLost:      {ErrJobLost},

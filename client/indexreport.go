@@ -24,7 +24,11 @@ type IndexReport struct {
 }
 
 // OmittedKey is a key without an index entry.
-type OmittedKey struct{ Key, Reason string }
+type OmittedKey struct {
+	Key, Reason string
+	// EncodedTwice is set for an incomplete document that is a JSON string with the object inside it.
+	EncodedTwice bool
+}
 
 // DuplicateGroup describes Count documents with equal values. Keys has the first ten.
 type DuplicateGroup struct {
@@ -51,7 +55,7 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 		return IndexReport{}, notFoundAs(codeIndexNotFound, err)
 	}
 	key := func(j apijson.ReportedKey) string { return apijson.Join(j.Key, j.Key64) }
-	omitted := func(j apijson.ReportedKey) OmittedKey { return OmittedKey{key(j), j.Reason} }
+	omitted := func(j apijson.ReportedKey) OmittedKey { return OmittedKey{key(j), j.Reason, j.EncodedTwice} }
 	return IndexReport{
 		Revision: doc.Revision, Total: doc.Total, SkippedCount: doc.Skipped.Count, IncompleteCount: doc.Incomplete.Count, DuplicateCount: doc.Duplicates.Count,
 		Skipped: apijson.Map(doc.Skipped.Items.Slice(), omitted), Incomplete: apijson.Map(doc.Incomplete.Items.Slice(), omitted),

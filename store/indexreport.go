@@ -31,6 +31,9 @@ type IndexReport struct {
 // the fields' defaults.
 type OmittedKey struct{ Key, Reason string }
 
+// EncodedTwice reports whether the document is a string that contains an object with an indexed field.
+func (k OmittedKey) EncodedTwice() bool { return k.Reason == whyEncodedTwice }
+
 // DuplicateGroup describes Count documents with equal values. Keys has the first ten.
 type DuplicateGroup struct {
 	Keys  []string
@@ -99,8 +102,8 @@ func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], l
 	}
 }
 
-// whyEncodedTwice is the reason given for a string that contains an object with an indexed field. The CLI looks for
-// "encoded as JSON twice".
+// whyEncodedTwice is the reason given for a string that contains an object with an indexed field. The CLI of
+// release 0.10 looks for "encoded as JSON twice".
 const whyEncodedTwice = "the document was encoded as JSON twice: write the object, not a string that contains it"
 
 // isEncodedTwice reports whether a value is a JSON string that contains an object with one of the index's fields.

@@ -35,9 +35,11 @@ func (w *Writer) Indexes(infos []store.IndexInfo) {
 
 // IndexReport writes an index's report: the skipped and incomplete documents, and the groups of duplicates.
 func (w *Writer) IndexReport(revision uint64, r store.IndexReport) {
-	omitted := func(k store.OmittedKey) apijson.ReportedKey { return apijson.NewReportedKey(k.Key, k.Reason) }
+	omitted := func(k store.OmittedKey) apijson.ReportedKey {
+		return apijson.NewReportedKey(k.Key, k.Reason, k.EncodedTwice())
+	}
 	group := func(g store.DuplicateGroup) apijson.Findings[apijson.ReportedKey] {
-		return apijson.NewFindings(g.Count, g.Keys, func(key string) apijson.ReportedKey { return apijson.NewReportedKey(key, "") })
+		return apijson.NewFindings(g.Count, g.Keys, func(key string) apijson.ReportedKey { return apijson.NewReportedKey(key, "", false) })
 	}
 	w.document(apijson.IndexReport{
 		Revision: revision, Total: r.Total, Skipped: apijson.NewFindings(r.SkippedCount, r.Skipped, omitted),

@@ -168,15 +168,8 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	for _, n := range s.Nodes {
 		if n.Health == healthNotReady {
-			reasons, remedy := strings.Join(n.Reasons, "; "), "check its log and its connections to the other members"
-			if strings.Contains(reasons, "the member is slow") {
-				remedy = "check its machine for CPU or IOPS limits, other programs and packet loss; it returns by itself"
-			} else if strings.Contains(reasons, "the member is behind") {
-				remedy = "unless it is catching up, check the bandwidth and MTU of its link, then its disk and CPU; it returns by itself"
-			} else if strings.Contains(reasons, "cannot hold the data") {
-				remedy = "free some of its disk, give it more memory or disk space, or delete keys"
-			}
-			add("readiness of "+n.name(), reasons, true, remedy)
+			add("readiness of "+n.name(), strings.Join(n.Reasons, "; "), true,
+				"check its log, its CPU, memory and disk, and its connections to the other members; the list of symptoms in the manual has a remedy for each reason")
 		}
 		if low := n.lowDisk(); low != "" && n.member.Resources.DiskStalled {
 			add("disk of "+n.name(), low, true, "!check its storage; the member continues by itself when the disk returns")

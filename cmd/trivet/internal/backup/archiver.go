@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"trivet/client"
 	"trivet/cmd/trivet/internal/backup/target"
 )
 
@@ -77,7 +78,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 		}
 		switch {
 		case ctx.Err() != nil:
-		case isWrongCluster(err):
+		case errors.Is(err, client.ErrWrongCluster):
 			return fmt.Errorf("the endpoints now serve a different cluster; restart the backup to start an archive for it: %w", err)
 		case historyChanged(err):
 			a.cfg.Logger.Warn("the cluster no longer matches the archive; checking where to continue")

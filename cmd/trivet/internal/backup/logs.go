@@ -10,6 +10,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"trivet/client"
 	"trivet/internal/logstream"
 )
 
@@ -37,7 +38,7 @@ func (s *session) copyLog(ctx context.Context) error {
 		switch err := c.copySegment(ctx, flush, s.cfg.Every); {
 		case err == nil || ctx.Err() != nil:
 			backoff = minBackoff
-		case historyChanged(err), isWrongCluster(err):
+		case historyChanged(err), errors.Is(err, client.ErrWrongCluster):
 			return err
 		default:
 			c.interrupted = true

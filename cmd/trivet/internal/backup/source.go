@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
@@ -45,15 +44,6 @@ func peek(ctx context.Context, source Source, index uint64) (header logstream.He
 func retryable(err error) bool {
 	var e *client.Error
 	return errors.As(err, &e) && e.Retryable
-}
-
-// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, to which the
-// client never switches. If other endpoints are down, the call times out instead, and has the code only in its
-// detail.
-func isWrongCluster(err error) bool {
-	const code = "wrong_cluster"
-	var e *client.Error
-	return errors.As(err, &e) && (e.Code == code || strings.Contains(e.Detail, code))
 }
 
 // explainSource adds a remedy to an authentication or permission error from the cluster. It returns other errors

@@ -130,7 +130,7 @@ func warnOfEncodedTwice(ctx context.Context, stderr io.Writer, c *client.Client,
 	r, _ := c.IndexReport(ctx, info.Name, 3) // the index exists, so a failure must not fail the command
 	var keys []string
 	for _, k := range r.Incomplete {
-		if strings.Contains(k.Reason, "encoded as JSON twice") {
+		if k.EncodedTwice {
 			keys = append(keys, connect.Printable(k.Key))
 		}
 	}

@@ -116,9 +116,11 @@ func warnIfAllSkipped(ctx context.Context, stderr io.Writer, c *client.Client, i
 
 // printReportJSON prints a report in the format of the HTTP API.
 func printReportJSON(out io.Writer, r client.IndexReport) error {
-	omitted := func(k client.OmittedKey) apijson.ReportedKey { return apijson.NewReportedKey(k.Key, k.Reason) }
+	omitted := func(k client.OmittedKey) apijson.ReportedKey {
+		return apijson.NewReportedKey(k.Key, k.Reason, k.EncodedTwice)
+	}
 	group := func(g client.DuplicateGroup) apijson.Findings[apijson.ReportedKey] {
-		return apijson.NewFindings(g.Count, g.Keys, func(key string) apijson.ReportedKey { return apijson.NewReportedKey(key, "") })
+		return apijson.NewFindings(g.Count, g.Keys, func(key string) apijson.ReportedKey { return apijson.NewReportedKey(key, "", false) })
 	}
 	return apijson.Write(out, apijson.IndexReport{
 		Revision: r.Revision, Total: r.Total, Skipped: apijson.NewFindings(r.SkippedCount, r.Skipped, omitted),
