@@ -132,14 +132,10 @@ func (c *Client) createToken(ctx context.Context, t NewToken, doc apijson.NewTok
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
-	var created *apijson.Token
-	err := doc.Send(func(doc apijson.NewToken) error {
-		r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
-		r.setJSON(doc)
-		created = expectJSON(r, "id or name", isToken)
-		return c.do(ctx, r)
-	})
-	if err != nil {
+	r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
+	r.setJSON(doc)
+	created := expectJSON(r, "id or name", isToken)
+	if err := c.do(ctx, r); err != nil {
 		return Token{}, err
 	}
 	return tokenOf(*created), nil

@@ -1,10 +1,5 @@
 package apijson
 
-import (
-	"slices"
-	"strings"
-)
-
 // Rule is an access rule of an API token. Exactly one of the fields before Right is set. Keys64 and Locks64
 // carry, in base64, a prefix that is not UTF-8.
 type Rule struct {
@@ -74,19 +69,6 @@ type NewToken struct {
 	Hash        *string   `json:"hash,omitzero"`
 	Certificate *string   `json:"certificate,omitzero"`
 	Replace     bool      `json:"replace,omitzero"`
-}
-
-// Send calls post with t. If a member of release 0.9 rejects the field All, Send calls it again without that field,
-// which such a member does not need.
-func (t NewToken) Send(post func(NewToken) error) error {
-	if err := post(t); err == nil || !strings.Contains(err.Error(), `unknown field "all"`) {
-		return err
-	}
-	t.Rules = slices.Clone(t.Rules)
-	for i := range t.Rules {
-		t.Rules[i].All = false
-	}
-	return post(t)
 }
 
 // Token is an API token. Secret is set only in the response that generated it, and UsedBy only for a join token.

@@ -209,13 +209,11 @@ func bindToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken) error {
 
 // postToken is changeCluster for POST /v1/tokens.
 func postToken(cmd *cobra.Command, f *connect.Flags, t apijson.NewToken, made *apijson.Token, text func(out io.Writer) error) error {
-	return t.Send(func(t apijson.NewToken) error {
-		body, err := json.Marshal(t)
-		if err != nil {
-			return err
-		}
-		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, made, text)
-	})
+	body, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, made, text)
 }
 
 func newTokenJoin() *cobra.Command {

@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/cmd/trivet/internal/admincmd"
 	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/loadcmd"
 	"trivet/trivettest"
@@ -86,59 +85,6 @@ func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
 	cluster, err := s.Cluster(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
-}
-
-func TestAMemberOfRelease09AcceptsRulesForAllNames(t *testing.T) {
-	lost, s := newSite(t), newSite(t)
-	member, err := url.Parse(s.endpoint)
-	require.NoError(t, err)
-	proxy := httputil.NewSingleHostReverseProxy(member)
-	// Release 0.9 does not know the field all, and accepts an empty prefix without it.
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPost && r.URL.Path == "/v1/tokens" {
-			body, _ := io.ReadAll(r.Body)
-			if strings.Contains(string(body), `"all":`) {
-				w.Header().Set("Content-Type", "application/problem+json")
-				w.WriteHeader(http.StatusBadRequest)
-				fmt.Fprint(w, `{"status":400,"detail":"rules[0]: unknown field \"all\" (byte 47)","code":"bad_request","outcome":"not_applied"}`)
-				return
-			}
-			text := strings.ReplaceAll(string(body), `"keys":""`, `"keys":"","all":true`)
-			r.Body, r.ContentLength = io.NopCloser(strings.NewReader(text)), int64(len(text))
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	defer old.Close()
-	proxy.ModifyResponse = func(r *http.Response) error { // discovery must not bypass the proxy
-		if r.Request.URL.Path == "/v1/cluster" {
-			body, _ := io.ReadAll(r.Body)
-			r.Body.Close()
-			r.Body, r.ContentLength = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(body), s.endpoint, old.URL))), -1
-			r.Header.Del("Content-Length")
-		}
-		return nil
-	}
-	rules := []client.TokenRule{{Of: client.RuleOfKeys, All: true, Right: client.RightRead}}
-	for name, create := range map[string]func(site){
-		"restored": func(s site) {
-			lost.create(client.NewToken{Name: "restored", Rules: rules})
-			s.restore(lost.save(), "--tokens")
-		},
-		"secret": func(s site) { s.must(admincmd.NewToken(), "create", "secret", "--all", "read") },
-		"binding": func(s site) {
-			s.must(admincmd.NewToken(), "create", "binding", "--all", "read", "--certificate", "CN=a")
-		},
-		"go": func(s site) { s.create(client.NewToken{Name: "go", Rules: rules}) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			c, err := client.Open(t.Context(), client.Config{Endpoints: []string{old.URL}})
-			require.NoError(t, err)
-			defer c.Close()
-			s := site{c, t, old.URL}
-			create(s)
-			require.Equal(t, rules, s.tokens()[name].Rules)
-		})
-	}
 }
 
 func TestARestoreWithAnUnknownOutcomePrintsAdvice(t *testing.T) {

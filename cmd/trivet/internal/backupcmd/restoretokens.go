@@ -175,11 +175,8 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 		if s.expired(t) { // the token expired during the restore
 			continue
 		}
-		err := s.document(t).Send(func(doc apijson.NewToken) error {
-			body, _ := json.Marshal(doc) // strings and booleans always encode
-			_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body, Idempotent: true})
-			return err
-		})
+		body, _ := json.Marshal(s.document(t)) // strings and booleans always encode
+		_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body, Idempotent: true})
 		if err == nil {
 			added++
 			p.Show("added %d of %d API tokens", added, len(tokens))
