@@ -12,8 +12,8 @@ const (
 	maxTTL = 10 * 365 * 24 * time.Hour
 )
 
-// checkUnit refuses a duration that is so short that it must lack its unit. It does not suit the length of a wait,
-// which callers compute from the time that they have left.
+// checkUnit refuses a limit, such as a TTL, that is too short for anything to happen within it. It does not suit a
+// delay or a wait, which may be random or computed from the time that is left.
 func checkUnit(op, name string, d time.Duration) *Error {
 	if d > 0 && d < time.Millisecond {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "the %s is only %v: a time.Duration counts nanoseconds, so multiply it by a unit such as time.Second", name, d)

@@ -143,10 +143,6 @@ func (in *Instance) fill(op string) *Error {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is a wildcard; use an address at which other hosts can reach this process", quoteShort(in.Address))
 	}
-	// Since 0 selects the default, callers use a nanosecond for the shortest wait.
-	if e := checkUnit(op, "linger time", in.Linger); e != nil && in.Linger != time.Nanosecond {
-		return e
-	}
 	if in.ID == "" {
 		in.ID = in.Address
 	}

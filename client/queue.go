@@ -159,9 +159,6 @@ func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	if p.hasUnique && p.unique == "" {
 		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the unique key is empty: give it a value, or omit the option")}
 	}
-	if e := checkUnit("enqueue to "+quoteShort(q.name), "delay", p.delay); e != nil {
-		return Op{invalid: e}
-	}
 	if p.runAt.After(time.UnixMilli(0)) {
 		m.RunAtMs = uint64(p.runAt.Add(time.Millisecond - 1).UnixMilli())
 	}

@@ -43,7 +43,7 @@ func (n nack) check(op string) *Error {
 	if n.dead && (n.refund || n.delay > 0) {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "a dead letter cannot have a delay or a refund")
 	}
-	return checkUnit(op, "delay", n.delay)
+	return nil
 }
 
 // Nack is like [Queue.Ack], but returns the job to the queue after a [Delay], which may be 0.

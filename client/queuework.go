@@ -166,8 +166,7 @@ func (w *worker) check() *Error {
 	case w.firstBackoff < 0 || w.maxBackoff < w.firstBackoff || w.maxBackoff > 365*24*time.Hour:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the backoff must be between 0 and its limit, which may be a year")
 	}
-	return firstOf(checkUnit(w.op, "job timeout", w.timeout), checkUnit(w.op, "shutdown grace", w.grace),
-		checkUnit(w.op, "backoff", w.firstBackoff), checkUnit(w.op, "backoff limit", w.maxBackoff), w.receiver.check())
+	return firstOf(checkUnit(w.op, "job timeout", w.timeout), w.receiver.check())
 }
 
 // receiveAll claims jobs for all free slots, and starts them, until ctx is done.

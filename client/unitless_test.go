@@ -13,7 +13,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestDurationWithoutAUnitIsRefused(t *testing.T) {
+func TestALimitBelowAMillisecondIsRefusedButADelayIsNot(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		ctx, q, pool := t.Context(), c.Queue("q"), c.Pool("p")
 		require.NoError(t, errorOfCall(pool.Create(ctx, client.PoolSettings{})))
@@ -43,30 +43,14 @@ func TestDurationWithoutAUnitIsRefused(t *testing.T) {
 				once := client.Once{Prefix: "once/", Key: d.String(), TTL: d}
 				return errorOfCall(client.UpdateOnce(ctx, c, once, func(*client.Tx) (int, error) { return 0, nil }))
 			},
-			"LeaseGrant": func(d time.Duration) error { return errorOfCall(c.LeaseGrant(ctx, d)) },
-			"Lock":       func(d time.Duration) error { return errorOfCall(c.Lock(ctx, d.String(), client.WithTTL(d))) },
-			"Delay":      func(d time.Duration) error { return errorOfCall(q.Enqueue(ctx, nil, client.Delay(d))) },
-			"OpEnqueue": func(d time.Duration) error {
-				return errorOfCall(c.Txn().Then(q.OpEnqueue(nil, client.Delay(d))).Commit(ctx))
-			},
-			"ReleaseAfter": func(d time.Duration) error {
-				return withJob(func(job *client.Job) error { return job.ReleaseAfter(ctx, d) })
-			},
-			"Nack": func(d time.Duration) error {
-				return withJob(func(job *client.Job) error { return q.Nack(ctx, job.ID(), job.Receipt(), d) })
-			},
+			"LeaseGrant":       func(d time.Duration) error { return errorOfCall(c.LeaseGrant(ctx, d)) },
+			"Lock":             func(d time.Duration) error { return errorOfCall(c.Lock(ctx, d.String(), client.WithTTL(d))) },
 			"SetDeadRetention": func(d time.Duration) error { return q.SetDeadRetention(ctx, d) },
 			"Visibility":       func(d time.Duration) error { return work(client.Visibility(d)) },
 			"JobTimeout":       func(d time.Duration) error { return work(client.JobTimeout(d)) },
-			"ShutdownGrace":    func(d time.Duration) error { return work(client.ShutdownGrace(d)) },
-			"first Backoff":    func(d time.Duration) error { return work(client.Backoff(d, time.Hour)) },
-			"Backoff limit":    func(d time.Duration) error { return work(client.Backoff(0, d)) },
 			"pool TTL":         func(d time.Duration) error { return errorOfCall(pool.Create(ctx, client.PoolSettings{TTL: d})) },
 			"Settle":           func(d time.Duration) error { return errorOfCall(pool.Create(ctx, client.PoolSettings{Settle: d})) },
-			"Linger": func(d time.Duration) error {
-				return errorOfCall(pool.Join(ctx, client.Instance{Address: "10.0.0.1:80", Linger: d}))
-			},
-			"Follow": func(d time.Duration) error { return pool.Follow(ctx, "f", 1, d) },
+			"Follow":           func(d time.Duration) error { return pool.Follow(ctx, "f", 1, d) },
 			"Timeout": func(d time.Duration) error {
 				cfg := cluster.Config()
 				cfg.Timeout = d
@@ -84,7 +68,28 @@ func TestDurationWithoutAUnitIsRefused(t *testing.T) {
 				assert.NoError(t, call(d), name)
 			}
 		}
-		require.NoError(t, errorOfCall(pool.Join(ctx, client.Instance{Address: "10.0.0.2:80", Linger: time.Nanosecond})))
+		for name, wait := range map[string]func(d time.Duration) error{
+			"Delay": func(d time.Duration) error { return errorOfCall(q.Enqueue(ctx, nil, client.Delay(d))) },
+			"OpEnqueue": func(d time.Duration) error {
+				return errorOfCall(c.Txn().Then(q.OpEnqueue(nil, client.Delay(d))).Commit(ctx))
+			},
+			"ReleaseAfter": func(d time.Duration) error {
+				return withJob(func(job *client.Job) error { return job.ReleaseAfter(ctx, d) })
+			},
+			"Nack": func(d time.Duration) error {
+				return withJob(func(job *client.Job) error { return q.Nack(ctx, job.ID(), job.Receipt(), d) })
+			},
+			"ShutdownGrace": func(d time.Duration) error { return work(client.ShutdownGrace(d)) },
+			"first Backoff": func(d time.Duration) error { return work(client.Backoff(d, time.Hour)) },
+			"Backoff limit": func(d time.Duration) error { return work(client.Backoff(0, d)) },
+			"Linger": func(d time.Duration) error {
+				return errorOfCall(pool.Join(ctx, client.Instance{Address: "10.0.0.1:80", Linger: d}))
+			},
+		} {
+			for _, d := range []time.Duration{1, 700 * time.Microsecond, time.Millisecond} {
+				assert.NoError(t, wait(d), name)
+			}
+		}
 		_, _, err := c.TokenCreate(ctx, client.NewToken{Name: "shop", TTL: 3600})
 		require.ErrorContains(t, err, "time.Second")
 	})
