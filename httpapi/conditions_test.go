@@ -75,8 +75,8 @@ func TestAConditionThatIsNullOrEmptyIsRefused(t *testing.T) {
 			}
 			found[c.field] = true
 			for _, nothing := range []string{`null`, `""`, `[]`, `{}`} {
-				if c.field == "if" && nothing == `[]` {
-					continue // a program that collects its comparisons may have none
+				if (c.field == "if" || c.field == "guard") && nothing == `[]` {
+					continue // a program that collects its comparisons or guards may have none
 				}
 				body := strings.Replace(c.with, "null", nothing, 1)
 				r := d.do(method, target, body)
@@ -91,6 +91,13 @@ func TestAConditionThatIsNullOrEmptyIsRefused(t *testing.T) {
 	require.Empty(t, slices.Sorted(maps.Keys(unclassified)), "add each to conditionFields or otherFields")
 	require.ElementsMatch(t, conditionFields, slices.Collect(maps.Keys(found)))
 	require.Equal(t, before, d.node.Store().Stats().Index)
+}
+
+func TestAnEmptyListOfGuardsIsAccepted(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	require.Contains(t, d.do("POST", "/v1/txn", `{"guard":[],"if":[],"then":[{"op":"put","key":"a","value":"1"}]}`).body, `"succeeded":true`)
+	require.Equal(t, 200, d.do("POST", "/v1/batch", `{"ops":[{"op":"put","key":"b","value":"1","guard":[]}]}`).status)
+	require.EqualValues(t, 2, d.node.Store().Stats().Keys)
 }
 
 func TestAnEmptyParameterOrHeaderOfAWriteIsRefused(t *testing.T) {

@@ -236,9 +236,6 @@ func (d *decoder) decodeGuards() ([]*trivetpb.Guard, *strictjson.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(guards) == 0 {
-		return nil, d.Fail("is empty: give it a value, or omit the field")
-	}
 	if p := checkGuards(guards); p != nil {
 		d.Pos = at
 		return nil, d.Fail("%s", p.Detail)
