@@ -24,8 +24,8 @@ type Query struct {
 	// Equal must include a value for that field.
 	Equal []any
 	// In lists up to 1,000 accepted values for the first field after those in Equal. That field then does not
-	// affect the order. A nil slice means no restriction, and an empty slice matches nothing: see [AnyOf].
-	In []any
+	// affect the order. Set it with [AnyOf].
+	In Values
 	// Start (inclusive) and End (exclusive) bound the first field after those in Equal and In. Nil or a nil
 	// pointer means no bound. For a time, a date such as "2030-01-31" means midnight in UTC.
 	Start, End any
@@ -48,13 +48,17 @@ type Query struct {
 	Prefix string
 }
 
-// AnyOf converts values for Query.In. The result is never nil, so an empty list matches nothing.
-func AnyOf[T any](values []T) []any {
-	in := make([]any, len(values))
+// Values is the list of Query.In. The zero value means no restriction. It is not a slice, because a list that
+// happens to be nil must not select every document.
+type Values struct{ list []any }
+
+// AnyOf returns the Values that accept each of values. An empty or nil slice matches nothing.
+func AnyOf[T any](values []T) Values {
+	list := make([]any, len(values))
 	for i, value := range values {
-		in[i] = value
+		list[i] = value
 	}
-	return in
+	return Values{list}
 }
 
 // Page is one page of the results of a query.
@@ -175,7 +179,7 @@ func (q Query) encode(check bool) ([]byte, error) {
 		Offset     int             `json:"offset,omitempty"`
 		Count      bool            `json:"count,omitempty"`
 		Check      bool            `json:"check,omitempty"`
-	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count, check})
+	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In.list, q.Offset, q.Count, check})
 }
 
 // Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads the

@@ -146,7 +146,7 @@ func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) 
 			}
 			target := variable.ReplaceAllString(path, "1")
 			for _, c := range (nullCases{root, map[string]bool{}}).of(schema.fields) {
-				if slices.Contains(conditionFields, c.field) {
+				if isFilter := strings.Contains(target+c.with, "query") && slices.Contains(queryFilters, c.field); isFilter || slices.Contains(conditionFields, c.field) {
 					continue
 				}
 				send(method, target, c.without) // so that both of the following find the same state
@@ -162,6 +162,29 @@ func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) 
 	}
 	t.Logf("%d fields", total)
 	require.Greater(t, total, 300)
+}
+
+// queryFilters are the optional fields without which a query returns every document.
+var queryFilters = []string{"equal", "in", "prefix", "query"}
+
+func TestAFilterThatIsNullIsRefused(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	require.Less(t, d.do("PUT", "/v1/indexes/team", `{"prefix":"orders/","fields":[{"field":"/team","type":"text"}]}`).status, 300)
+	d.node.put(t, "orders/1", `{"team":"red"}`)
+	batch := func(op string) string { return d.do("POST", "/v1/batch", `{"ops":[`+op+`]}`).body }
+	query := func(q string) []string {
+		return []string{d.do("POST", "/v1/indexes/team/query", q).body, batch(`{"op":"query","index":"team","query":` + q + `}`)}
+	}
+	for _, body := range query(`{"equal":[],"start":null,"end":null,"after":null}`) {
+		require.Contains(t, body, "orders/1")
+	}
+	refused := []string{batch(`{"op":"range","prefix":null}`), d.do("POST", "/v1/txn", `{"then":[{"op":"range","prefix":null}]}`).body}
+	for _, q := range []string{`{"in":null}`, `{"equal":null}`, `{"equal":[null]}`, `{"prefix":null}`, `null`} {
+		refused = append(refused, query(q)...)
+	}
+	for _, body := range refused {
+		require.Contains(t, body, `"code":"bad_request"`)
+	}
 }
 
 func TestNullInTheFieldNamedJSONIsAValueOnlyIfTheOpStillNeedsOne(t *testing.T) {

@@ -31,8 +31,9 @@ func BodyOf(data []byte) Body {
 	}
 }
 
-// decode returns which fields the body has. An empty body counts as an empty document.
-func (body Body) decode(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Problem) {
+// decode returns which fields the body has. An empty body counts as an empty document. notNull, if given,
+// replaces conditionFields as the fields that refuse null.
+func (body Body) decode(maxBytes int, f form, notNull ...string) (strictjson.FieldSet, *trivetpb.Problem) {
 	data, p := body(maxBytes)
 	if p != nil {
 		return 0, p
@@ -40,11 +41,14 @@ func (body Body) decode(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Pr
 	if len(data) == 0 {
 		data = []byte("{}")
 	}
-	return f.decode(data)
+	return f.decode(data, notNull...)
 }
 
-func (f form) decode(data []byte) (strictjson.FieldSet, *trivetpb.Problem) {
+func (f form) decode(data []byte, notNull ...string) (strictjson.FieldSet, *trivetpb.Problem) {
 	d := newDecoder(data)
+	if notNull != nil {
+		d.NotNull = notNull
+	}
 	seen, err := d.Object(f.fields, func(place int) *strictjson.Error { return f.read(d, place) })
 	if err == nil {
 		err = d.End()

@@ -14,9 +14,9 @@ type decoder struct {
 	depth int
 }
 
-// conditionFields restrict when a write applies. A null there usually comes from a variable that lacks its value,
-// and treating it as an omission would make the write unconditional.
-var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
+// conditionFields restrict when a write applies, or what a query of a batch returns. A null there usually comes
+// from a variable that lacks its value, and treating it as an omission would lift the restriction.
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged", "query"}
 
 func newDecoder(document []byte) *decoder {
 	return &decoder{Data: document, NotNull: conditionFields}

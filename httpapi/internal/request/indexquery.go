@@ -36,6 +36,9 @@ var indexQueryFields = []string{
 	queryCheck: "check",
 }
 
+// queryFilters refuse null, because a query without them returns every document.
+var queryFilters = []string{"equal", "in", "prefix"}
+
 // IndexQuery is a store.IndexQuery plus the options that control whether the response includes a count.
 type IndexQuery struct {
 	store.IndexQuery
@@ -78,7 +81,7 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 			q.After, err = d.position()
 		}
 		return err
-	}})
+	}}, queryFilters...)
 	if q.NoCount = !q.Count; q.Count && seen.Has(queryLimit) && q.Limit == 0 {
 		q.CountOnly, q.Limit = true, 1 // a limit of 0 would select the store's default
 	}

@@ -70,12 +70,13 @@ func randomQuery(r *rand.Rand, columns []column) (q client.Query, where, order s
 		q.Equal, where = append(q.Equal, value), where+" AND "+columns[0].is("=", value)
 	}
 	if len(columns) > 0 && r.IntN(2) == 0 {
-		q.In, where = []any{}, where+" AND (false"
+		var in []any
+		where += " AND (false"
 		for range r.IntN(6) {
 			value := columns[0].random(r)
-			q.In, where = append(q.In, value), where+" OR "+columns[0].is("=", value)
+			in, where = append(in, value), where+" OR "+columns[0].is("=", value)
 		}
-		columns, where = columns[1:], where+")"
+		q.In, columns, where = client.AnyOf(in), columns[1:], where+")"
 	}
 	bound := func(operator string) any {
 		if len(columns) == 0 || r.IntN(3) > 0 {

@@ -83,14 +83,18 @@ The exit status is 1 if the index does not exist or is not ready.`,
 			}
 			q.Equal = append(q.Equal, value)
 		}
+		var accepted []any
 		for _, text := range *in {
 			value, err := valueOf(index.Fields, len(q.Equal), text)
 			if err != nil {
 				return err
 			}
-			q.In = append(q.In, value)
+			accepted = append(accepted, value)
 		}
-		bounded := len(q.Equal) + min(len(q.In), 1)
+		bounded := len(q.Equal)
+		if len(accepted) > 0 {
+			q.In, bounded = client.AnyOf(accepted), bounded+1
+		}
 		for _, b := range bounds {
 			if f := cmd.Flags().Lookup(b.flag); f.Changed {
 				if *b.value, err = valueOf(index.Fields, bounded, f.Value.String()); err != nil {
