@@ -153,11 +153,11 @@ func TestUnrelatedVariablesStopNoCommand(t *testing.T) {
 		}
 	}
 	eachCommand(newRoot(), func(cmd *cobra.Command) {
-		require.NoError(t, cli.CheckVariableNames(cmd, env), cmd.CommandPath())
+		require.NoError(t, cli.CheckVariableNames(cmd, env, true), cmd.CommandPath())
 		if cmd.Flags().Lookup("age-recipient") == nil {
-			require.NoError(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}), cmd.CommandPath())
+			require.NoError(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}, true), cmd.CommandPath())
 		} else {
-			require.ErrorContains(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}), "did you mean")
+			require.ErrorContains(t, cli.CheckVariableNames(cmd, []string{"TRIVET_AGE_RECIPIENTS=1"}, true), "did you mean")
 		}
 	})
 }

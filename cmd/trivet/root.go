@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -88,13 +87,13 @@ This binary is both the server and the client. To get started:
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cmp.Or(repeatedflag.Check(cmd), cli.CheckVariableNames(cmd, os.Environ())); err != nil {
+			if err := repeatedflag.Check(cmd); err != nil {
 				return err
 			}
 			if err := cli.ApplyEnv(cmd); err != nil {
 				return err
 			}
-			return connect.CheckEndpointPaths(cmd)
+			return cli.CheckVariableNames(cmd, os.Environ(), connect.UsesDefaultEndpoints(cmd))
 		},
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {

@@ -130,7 +130,8 @@ and add --replace to change its permissions.`,
 				g.prefixes = append(g.prefixes, "")
 			}
 			for _, prefix := range g.prefixes {
-				if strings.Contains(prefix, "*") || strings.Contains(prefix, "/,") {
+				// An exception that matches nothing would leave the keys open. Any other such rule only grants less.
+				if g.flag == "none" && (strings.Contains(prefix, "*") || strings.Contains(prefix, "/,")) {
 					return cli.Failf(cli.ExitUsage, "--%s %q is one prefix, not a pattern or a list: give a plain prefix, and repeat the flag for several", g.flag, prefix)
 				} else if strings.Contains(prefix, ",") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix with a comma; repeat the flag for several\n", g.flag, prefix)

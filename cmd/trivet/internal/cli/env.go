@@ -132,10 +132,15 @@ func FlagVariables(cmd *cobra.Command) map[string]bool {
 // CheckVariableNames returns an error if env has an unknown variable whose name nearly matches that of one that
 // the command would use, for example because of a typo, lowercase letters or a byte order mark. Without the
 // setting, the command could use another cluster, or write an unencrypted backup.
-func CheckVariableNames(cmd *cobra.Command, env []string) error {
+//
+// A program may keep its connection settings in variables of its own. A client command therefore checks only those
+// that name the cluster, and only if it falls back to the default endpoints.
+func CheckVariableNames(cmd *cobra.Command, env []string, defaultEndpoints bool) error {
+	isClient := cmd.Flags().Lookup("endpoints") != nil
 	var wanted []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if HasEnv(f) && !f.Changed {
+		namesCluster := defaultEndpoints && (f.Name == "endpoints" || f.Name == "certs")
+		if HasEnv(f) && !f.Changed && (!isClient || namesCluster || !slices.Contains(connectionFlags, f.Name)) {
 			wanted = append(wanted, EnvName(f.Name))
 		}
 	})

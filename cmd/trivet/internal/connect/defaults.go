@@ -16,8 +16,8 @@ import (
 // ErrNoLocalCluster means that no endpoints were configured and the defaults refuse connections.
 var ErrNoLocalCluster = errors.New("no member is listening at the default endpoints: set --endpoints or --certs (TRIVET_CERTS), or start a local cluster with trivet dev")
 
-// usesDefaultEndpoints reports whether a client command falls back to DefaultEndpoints.
-func usesDefaultEndpoints(cmd *cobra.Command) bool {
+// UsesDefaultEndpoints reports whether a client command falls back to DefaultEndpoints.
+func UsesDefaultEndpoints(cmd *cobra.Command) bool {
 	flags := cmd.Flags()
 	endpoints, certsFlag := flags.Lookup("endpoints"), flags.Lookup("certs")
 	if endpoints == nil || endpoints.Changed || certsFlag == nil {

@@ -8,10 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"os/signal"
-	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -80,7 +78,7 @@ func (f *Flags) Check() error {
 		f.Endpoints = named
 	}
 	// Credentials imply a secured cluster, so do not wait for trivet dev to start.
-	if (f.Token != "" || f.TLS != nil) && usesDefaultEndpoints(f.Cmd) && allRefuse(f.Endpoints) {
+	if (f.Token != "" || f.TLS != nil) && UsesDefaultEndpoints(f.Cmd) && allRefuse(f.Endpoints) {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
 	if f.TLS != nil {
@@ -127,25 +125,6 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 		return nil, fmt.Errorf("%s is empty: expected URLs such as http://127.0.0.1:7071", flag)
 	}
 	return endpoints, nil
-}
-
-// apiCallPath matches a URL path that contains an API route.
-var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
-
-// CheckEndpointPaths returns an error if an endpoint includes an API route. Request paths are appended to the
-// endpoint, so a write could go to the wrong key. A proxy may serve the API under any other path.
-func CheckEndpointPaths(cmd *cobra.Command) error {
-	endpoints, _ := cmd.Flags().GetStringSlice("endpoints") // nil if the command has no such flag
-	for _, text := range endpoints {
-		endpoint, err := client.ParseEndpoint(text)
-		if err != nil {
-			continue // the command that uses it reports the error
-		}
-		if u, err := url.Parse(endpoint); err == nil && apiCallPath.MatchString(u.Path) {
-			return fmt.Errorf("--endpoints: %s has the path %s, which belongs to a request: the member's URL is %s://%s", endpoint, u.Path, u.Scheme, u.Host)
-		}
-	}
-	return nil
 }
 
 // Open returns a client whose calls are limited by --timeout, a context that is canceled by Ctrl-C or SIGTERM,

@@ -31,7 +31,7 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	call := new(client.Error)
 	isCall := errors.As(err, &call)
 	if e.Status == cli.ExitUnserved && !errors.Is(err, ErrNoLocalCluster) {
-		if usesDefaultEndpoints(cmd) {
+		if UsesDefaultEndpoints(cmd) {
 			if allRefuse(DefaultEndpoints) {
 				line = "unavailable: " + ErrNoLocalCluster.Error()
 			}

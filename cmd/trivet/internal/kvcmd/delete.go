@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -88,9 +87,6 @@ a star.`,
 		}
 		if err != nil {
 			return err
-		}
-		if r.Deleted == 0 && strings.HasSuffix(prefix, "*") {
-			return cli.Failf(cli.ExitUsage, "no key begins with %q, so nothing was deleted: omit the *, because --prefix takes no pattern", prefix)
 		}
 		if f.JSON || ranged || r.Deleted > 0 {
 			err = printDeleted(cmd, f, r)
