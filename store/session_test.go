@@ -302,6 +302,15 @@ func largeStore(t *testing.T) *Store {
 	return s
 }
 
+// A cached problem is in snapshots, which a member of the same level may read without knowing the field.
+func TestACachedProblemHasNoSubcode(t *testing.T) {
+	s, put := New(), putOp("k", strings.Repeat("x", HardMaxValueBytes+1))
+	require.Equal(t, trivetpb.SubcodeValueSize, Check(put, Limits{}).Subcode)
+	r := at(t, s, 0, in(opCommand(put), opened(t, s, 60_000, false), 1, 0))
+	require.Equal(t, trivetpb.Code_TOO_LARGE, r.Problem.GetCode())
+	require.Empty(t, r.Problem.Subcode)
+}
+
 // The session accepts commands again after an ack.
 func TestSessionWithAFullResultCacheRejectsCommandsUntilAnAck(t *testing.T) {
 	s := largeStore(t)
