@@ -393,6 +393,9 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	switch {
 	case a.status >= 400:
 		if e := r.problem(n, a); e != nil {
+			if e.Code == codeUnauthenticated && r.sentToken != nil && !c.sendsToken(r.sentToken, n) {
+				e.Detail = "the token was withheld from plain HTTP: begin the endpoint with https://, or with http:// and no CA if a proxy adds TLS"
+			}
 			c.allowRetryWithNewToken(r, e)
 			if e.Code == codeHTTPSRequired {
 				c.members.UseHTTPS(n)

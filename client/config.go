@@ -22,12 +22,13 @@ type Config struct {
 	// Endpoints lists member URLs, such as "http://127.0.0.1:7071". One reachable member is enough
 	// to discover the others. A URL may include a path prefix for a proxy, and an element may hold
 	// several comma-separated URLs, like TRIVET_ENDPOINTS. The default is ports 7071, 7072 and 7073
-	// on http://127.0.0.1.
+	// on http://127.0.0.1. An endpoint without a scheme uses plain HTTP until the member asks for HTTPS.
 	//
 	// All endpoints must belong to one cluster. The client binds to the first cluster that responds
 	// and rejects responses from any other with [ErrWrongCluster].
 	Endpoints []string
-	// Token is an optional API token that is sent with every request, except as described for TLS.
+	// Token is an optional API token. It is sent over plain HTTP only if TLS is nil, and only to endpoints that
+	// begin with http://. If all of them do, that includes the members that they list.
 	Token string
 	// TokenFile is the path of a file that contains the API token, as an alternative to Token. The
 	// file is read by Open, every few seconds while the client is in use, and whenever a member
@@ -41,7 +42,7 @@ type Config struct {
 	// duration of long-running calls such as Watch and Lock. The default is 10 seconds.
 	Timeout time.Duration
 	// TLS configures connections to https endpoints. Open clones it. If it is nil, the system's
-	// root certificates are used. If it is set, API tokens are not sent to http endpoints.
+	// root certificates are used.
 	TLS *tls.Config
 	// DisableDiscovery restricts the client to Endpoints. By default, the client uses the addresses
 	// that the members advertise and falls back to Endpoints only if no member responds. Set it if
@@ -166,7 +167,8 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 var noLogger = slog.New(slog.DiscardHandler)
 
 // ParseEndpoint returns the normalized URL of an endpoint. It accepts a URL, HOST:PORT, or HOST for
-// port 7071, and ignores surrounding white space and a trailing /v1.
+// port 7071, and ignores surrounding white space and a trailing /v1. The default scheme is http, so
+// pass the original text to [Open], which does not send a token over plain HTTP to an endpoint without a scheme.
 func ParseEndpoint(text string) (string, error) {
 	u, err := parseEndpoint(text)
 	if err != nil {

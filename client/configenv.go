@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"trivet/internal/certs"
@@ -103,9 +102,10 @@ func tlsFromEnv(ca string) (_ *tls.Config, err error) {
 	return config, nil
 }
 
-// splitEndpoints returns the URLs in a list, in which # begins a comment. It rejects a non-empty list without
-// any URL, since Open would otherwise fall back to localhost.
+// splitEndpoints returns the endpoints in a list, in which # begins a comment. It rejects a non-empty list without
+// any endpoint, since Open would otherwise fall back to localhost.
 func splitEndpoints(list string, secured bool) (endpoints []string, err error) {
+	seen := map[string]bool{}
 	for line := range strings.Lines(list) {
 		line, _, _ = strings.Cut(line, "#")
 		for text := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
@@ -113,12 +113,17 @@ func splitEndpoints(list string, secured bool) (endpoints []string, err error) {
 			if err != nil {
 				return nil, fmt.Errorf("an endpoint of TRIVET_ENDPOINTS or TRIVET_CERTS: %w", err)
 			}
-			if secured && !strings.Contains(text, "://") {
+			bare := !strings.Contains(text, "://")
+			if bare && secured {
 				u.Scheme = "https"
 			}
-			if !slices.Contains(endpoints, u.String()) {
-				endpoints = append(endpoints, u.String())
+			if seen[u.String()] {
+				continue
 			}
+			if text, seen[u.String()] = u.String(), true; bare {
+				text = strings.TrimPrefix(text, "http://") // with that scheme, Open would send the token unencrypted
+			}
+			endpoints = append(endpoints, text)
 		}
 	}
 	if list != "" && endpoints == nil {

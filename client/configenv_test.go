@@ -39,12 +39,13 @@ func TestConfigFromEnvReadsEndpointsTokensAndCertificates(t *testing.T) {
 		secured          bool
 	}{
 		{},
-		{variables: []string{"ENDPOINTS=a, b:1, a:7071,", "TOKEN=secret\n"}, endpoints: "http://a:7071 http://b:1", token: "secret"},
+		{variables: []string{"ENDPOINTS=a, b:1, a:7071,", "TOKEN=secret\n"}, endpoints: "a:7071 b:1", token: "secret"},
 		{variables: []string{"ENDPOINTS=a", "CA=" + ca, "TOKEN=secret", "TOKEN_FILE=f"}, endpoints: "https://a:7071", tokenFile: "f", secured: true},
 		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir}, endpoints: "https://a:7071", tokenFile: token, secured: true},
 		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir, "TOKEN=secret"}, endpoints: "https://a:7071", token: "secret", secured: true},
 		{variables: []string{"CERTS=" + listed, "CA=" + ca}, endpoints: "https://a:1 http://b:2 https://c:7071", secured: true},
-		{variables: []string{"CERTS=" + listed, "ENDPOINTS=d"}, endpoints: "http://d:7071"},
+		{variables: []string{"CERTS=" + listed, "ENDPOINTS=d"}, endpoints: "d:7071"},
+		{variables: []string{"ENDPOINTS=http://d:1/v1"}, endpoints: "http://d:1"},
 	} {
 		cfg, err := configFrom(t, c.variables...)
 		require.NoError(t, err, c.variables)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"trivet/client/internal/apitoken"
+	"trivet/internal/tlsconn"
 )
 
 // API token rotation
@@ -38,16 +39,15 @@ func newCredential(token string) *credential {
 	return &credential{"Bearer " + token, apitoken.Valid(token)}
 }
 
-// sendsToken reports whether to send the token to member n. With Config.TLS, an API token is never sent over plain
-// HTTP, where it could be intercepted. It is not needed there: a secured member rejects plain HTTP, and an
-// unsecured one requires no token.
+// sendsToken reports whether to send the token to member n. A token for a proxy is always sent.
 func (c *Client) sendsToken(t *credential, n *node) bool {
-	return t != nil && (c.cfg.TLS == nil || n.Base.Scheme != "http" || !t.ofCluster)
+	return t != nil && (!t.ofCluster || c.credentials.policy.Allows(n.Base))
 }
 
 // credentials holds the client's current token.
 type credentials struct {
 	file    string // Config.TokenFile; empty if the token cannot change
+	policy  tlsconn.TokenPolicy
 	log     *slog.Logger
 	start   time.Time
 	present atomic.Pointer[credential]
@@ -62,6 +62,7 @@ type credentials struct {
 // open loads the initial token.
 func (cs *credentials) open(cfg *Config) error {
 	cs.file, cs.log, cs.start = cfg.TokenFile, cfg.Logger, time.Now()
+	cs.policy = tlsconn.NewTokenPolicy(cfg.Endpoints, cfg.TLS)
 	token := cfg.Token
 	if cs.file != "" {
 		var again bool

@@ -5,10 +5,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -378,5 +381,52 @@ func TestTokenIsNotSentOverPlainHTTPIfTLSIsConfigured(t *testing.T) {
 		_, err := cl.Get(within(t), "a")
 		require.Error(t, err)
 		require.Equal(t, c.sent, <-shown == "Bearer "+c.token)
+	}
+}
+
+// securedWire stands for members that ask for HTTPS, and records the URLs that are sent a token.
+type securedWire struct {
+	mu    sync.Mutex
+	shown map[string]bool
+}
+
+func (w *securedWire) RoundTrip(r *http.Request) (*http.Response, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if r.Header.Get("Authorization") != "" {
+		w.shown[r.URL.Scheme+"://"+r.URL.Host] = true
+	}
+	response := httptest.NewRecorder()
+	switch {
+	case r.URL.Scheme == "http":
+		response.Header().Set("Content-Type", "application/problem+json")
+		response.WriteHeader(http.StatusUpgradeRequired)
+		response.WriteString(`{"code":"https_required","outcome":"not_applied","retryable":true}`)
+	case r.URL.Path == "/v1/cluster":
+		response.Header().Set("Content-Type", "application/json")
+		response.WriteString(`{"cluster":"c","leader":"n2","members":[{"id":"n2","api":"http://member:1","healthy":true}]}`)
+	}
+	return response.Result(), nil
+}
+
+func TestTokenIsSentOverPlainHTTPOnlyWhereAnEndpointAsksForIt(t *testing.T) {
+	secret, _ := access.Secret([32]byte{1})
+	for endpoints, want := range map[string][]string{
+		"seed:1":                    nil,
+		"http://seed:1":             {"http://member:1", "http://seed:1"},
+		"HTTP://Seed:1/v1, other:1": {"http://seed:1"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			wire := &securedWire{shown: map[string]bool{}}
+			c := open(t, client.Config{Endpoints: []string{endpoints}, Token: secret, Transport: wire})
+			for range 2 { // the second call goes to the discovered member
+				require.NoError(t, errorOfCall(c.Cluster(t.Context())))
+				synctest.Sleep(time.Second)
+			}
+			require.NoError(t, c.Close())
+			require.True(t, wire.shown["https://member:1"], endpoints)
+			maps.DeleteFunc(wire.shown, func(url string, _ bool) bool { return strings.HasPrefix(url, "https://") })
+			require.Equal(t, want, slices.Sorted(maps.Keys(wire.shown)), endpoints)
+		})
 	}
 }

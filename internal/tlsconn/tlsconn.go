@@ -1,4 +1,4 @@
-// Package tlsconn provides TLS connections with batched I/O, and explains TLS errors.
+// Package tlsconn provides TLS connections with batched I/O, explains TLS errors, and decides where a token needs TLS.
 //
 // crypto/tls writes each record of up to 16 KiB separately, costing a system call and a wakeup of the peer. A
 // Conn coalesces the records of a message into few writes, and reads ahead.

@@ -22,7 +22,7 @@ type plainLoad struct {
 	// http is used without an http.Client, to leave more CPU for members on the same host.
 	http *http.Transport
 	// header is shared by all requests, and must not be modified.
-	header  http.Header
+	headers map[string]http.Header // by member URL
 	timeout time.Duration
 	leader  string
 	// members holds one member URL per concurrent request. A get takes a URL and puts it back, which spreads
@@ -38,11 +38,8 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 	}
 	l := &plainLoad{
 		http:    &http.Transport{MaxIdleConnsPerHost: f.clients, TLSClientConfig: f.TLS.Clone(), ForceAttemptHTTP2: !f.http1},
-		header:  http.Header{},
+		headers: map[string]http.Header{},
 		timeout: f.Timeout,
-	}
-	if f.Token != "" {
-		l.header.Set("Authorization", "Bearer "+f.Token)
 	}
 	var members []string
 	if f.endpointsOnly { // each endpoint forwards writes
@@ -60,6 +57,11 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 	}
 	if l.leader == "" {
 		return nil, cli.Failf(cli.ExitUnserved, "no leader is known")
+	}
+	for _, member := range members {
+		if l.headers[member] = (http.Header{}); f.SendsToken(member) {
+			l.headers[member].Set("Authorization", "Bearer "+f.Token)
+		}
 	}
 	l.members = make(chan string, f.clients)
 	for i := range f.clients {
@@ -79,23 +81,23 @@ func (l *plainLoad) close() { l.http.CloseIdleConnections() }
 
 func (l *plainLoad) put(ctx context.Context, key string, value []byte) error {
 	// l.query is omitted, because writes take no consistency options.
-	return l.do(ctx, http.MethodPut, l.leader+"/v1/kv/"+key, value)
+	return l.do(ctx, http.MethodPut, l.leader, "/v1/kv/"+key, value)
 }
 
 func (l *plainLoad) get(ctx context.Context, key string) error {
 	member := <-l.members
 	defer func() { l.members <- member }()
-	return l.do(ctx, http.MethodGet, member+"/v1/kv/"+key+"?"+l.query, nil)
+	return l.do(ctx, http.MethodGet, member, "/v1/kv/"+key+"?"+l.query, nil)
 }
 
-func (l *plainLoad) do(ctx context.Context, method, target string, body []byte) error {
+func (l *plainLoad) do(ctx context.Context, method, member, path string, body []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, member+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	req.Header = l.header
+	req.Header = l.headers[member]
 	resp, err := l.http.RoundTrip(req)
 	if err != nil {
 		return &client.Error{Code: "unavailable", Detail: err.Error()}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,8 +17,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/access"
 	"trivet/internal/certs"
 	"trivet/internal/textfile"
+	"trivet/internal/tlsconn"
 )
 
 // Credentials authenticate a command to the cluster, and the cluster to the command.
@@ -27,7 +30,9 @@ type Credentials struct {
 	certificate                 ClientCertificate
 	// TLS is nil if neither a CA nor a client certificate is given. Without a CA, the system's root CAs are
 	// used.
-	TLS    *tls.Config
+	TLS *tls.Config
+	// policy is set by Flags.Check.
+	policy tlsconn.TokenPolicy
 	loaded bool // set once Flags.LoadCredentials has succeeded
 	// reloaded is the last valid content of tokenFile. It is nil unless the token is from a file that can be read again.
 	reloaded *atomic.Pointer[string]
@@ -134,6 +139,12 @@ func (c *Credentials) CurrentToken() string {
 		c.reloaded.Store(&token)
 	}
 	return *c.reloaded.Load()
+}
+
+// SendsToken reports whether a request to a URL carries the token. A token for a proxy is always sent.
+func (c *Credentials) SendsToken(target string) bool {
+	u, err := url.Parse(target)
+	return c.Token != "" && err == nil && (!access.IsSecret(c.Token) || c.policy.Allows(u))
 }
 
 // SetClientCertificate sets the client certificate. It does nothing if certificate is nil.

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/tlsconn"
 )
 
 // DefaultEndpoints are the addresses of the members of `trivet dev`.
@@ -32,6 +34,8 @@ type Flags struct {
 	JSON      bool
 	// Logger receives the client's log. If it is nil, the log is discarded.
 	Logger *slog.Logger
+	// schemeless has the URLs of the endpoints that were given without a scheme, if there is a token.
+	schemeless []string
 }
 
 func AddClusterFlags(cmd *cobra.Command) *Flags {
@@ -81,14 +85,30 @@ func (f *Flags) Check() error {
 	if (f.Token != "" || f.TLS != nil) && UsesDefaultEndpoints(f.Cmd) && allRefuse(f.Endpoints) {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
-	if f.TLS != nil {
-		for i, text := range f.Endpoints { // a CA or client certificate implies HTTPS
-			if text = strings.TrimSpace(text); text != "" && !strings.Contains(text, "://") {
-				f.Endpoints[i] = "https://" + withPort(text)
-			}
+	for i, text := range f.Endpoints {
+		if text = strings.TrimSpace(text); text == "" || strings.Contains(text, "://") {
+			continue
+		}
+		if f.TLS != nil { // a CA or client certificate implies HTTPS
+			f.Endpoints[i] = "https://" + withPort(text)
+		} else if endpoint, err := client.ParseEndpoint(text); err == nil && f.Token != "" { // URLs reports the error
+			f.schemeless = append(f.schemeless, endpoint)
 		}
 	}
+	f.policy = tlsconn.NewTokenPolicy(f.ClientEndpoints(), f.TLS)
 	return nil
+}
+
+// ClientEndpoints returns the endpoints for a client, in this process or a child. It omits the http:// that Open
+// adds to f.Endpoints, which would make the client send the token unencrypted.
+func (f *Flags) ClientEndpoints() []string {
+	endpoints := slices.Clone(f.Endpoints)
+	for i, endpoint := range endpoints {
+		if slices.Contains(f.schemeless, endpoint) {
+			endpoints[i] = strings.TrimPrefix(endpoint, "http://")
+		}
+	}
+	return endpoints
 }
 
 // withPort appends the default API port to a host that has none.
@@ -154,7 +174,7 @@ func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context
 func (f *Flags) newClient(ctx context.Context, urls []string, discover bool) (*client.Client, error) {
 	f.Endpoints = urls
 	cfg := client.Config{
-		Endpoints:        f.Endpoints,
+		Endpoints:        f.ClientEndpoints(),
 		Token:            f.Token,
 		TLS:              f.TLS,
 		Timeout:          f.Timeout,

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/internal/access"
 	"trivet/internal/apijson"
 	"trivet/internal/dial"
 	"trivet/internal/trivetpb"
@@ -32,17 +31,15 @@ var Dialer = dial.New(context.Background())
 
 // RawClient sends individual HTTP or HTTPS requests to members, without failover.
 type RawClient struct {
-	HTTP  *http.Client
-	token func() string
-	// tlsOnly withholds the token from plain HTTP requests, as the Go client does (client/credentials.go).
-	tlsOnly bool
+	HTTP *http.Client
+	by   Credentials
 	// ContentType is the media type of request bodies. Empty means JSON.
 	ContentType string
 	accept      string
 }
 
 func NewRawClient(by Credentials) *RawClient {
-	return &RawClient{token: by.CurrentToken, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
+	return &RawClient{by: by, HTTP: &http.Client{
 		// The transport ignores proxy variables, because the members are usually on this machine or near it. It
 		// reuses no connections: on a reused one, a write error would not show whether the request was sent.
 		Transport: &http.Transport{DialContext: Dialer.DialContext, DisableKeepAlives: true, TLSClientConfig: by.TLS},
@@ -84,8 +81,8 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 	if c.accept != "" {
 		req.Header.Set("Accept", c.accept)
 	}
-	if token := c.token(); token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
-		req.Header.Set("Authorization", "Bearer "+token)
+	if c.by.SendsToken(target) {
+		req.Header.Set("Authorization", "Bearer "+c.by.CurrentToken())
 	}
 	resp, err := c.HTTP.Do(req)
 	if err != nil {

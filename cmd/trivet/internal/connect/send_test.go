@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/access"
 )
 
 // fixedMember starts a server that is healthy and gives one response to every write.
@@ -48,5 +50,29 @@ func TestSendPrefersAHealthyMemberToAHungOne(t *testing.T) {
 		_, err = flagsFor(t, endpoints...).Send(client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/n2", Idempotent: true})
 		require.ErrorContains(t, err, "member_conflict")
 		require.NotErrorIs(t, err, client.ErrUnknown, "%v; healthy: %s", endpoints, healthy)
+	}
+}
+
+func TestAnEndpointWithoutASchemeGetsNoTokenOverPlainHTTP(t *testing.T) {
+	var shown atomic.Int32
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			shown.Add(1)
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, "{}")
+	}))
+	defer member.Close()
+	for endpoint, want := range map[string]int32{member.Listener.Addr().String(): 0, member.URL: 4} {
+		f := flagsFor(t, endpoint)
+		f.Token, _ = access.Secret([32]byte{1})
+		for range 2 { // the first call replaces f.Endpoints with URLs
+			_, err := f.Send(client.JSONRequest{Method: http.MethodGet, Path: "/v1/status"})
+			require.NoError(t, err)
+			_, _, err = NewRawClient(f.Credentials).Do(t.Context(), http.MethodGet, f.Endpoints[0]+"/v1/status", nil)
+			require.NoError(t, err)
+		}
+		require.Equal(t, want, shown.Swap(0), endpoint)
+		require.Equal(t, []string{endpoint}, f.ClientEndpoints())
 	}
 }

@@ -67,9 +67,6 @@ func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv
 		return nil, err
 	}
 	cfg := clientv3.Config{DialTimeout: f.Timeout, TLS: f.TLS, Logger: zap.NewNop()}
-	if f.Token != "" {
-		cfg.DialOptions = []grpc.DialOption{grpc.WithPerRPCCredentials(tokenSource(f.CurrentToken))}
-	}
 	for _, m := range cluster.Members {
 		if m.Etcd != "" && m.Healthy {
 			cfg.Endpoints = append(cfg.Endpoints, m.Etcd)
@@ -77,6 +74,9 @@ func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv
 	}
 	if len(cfg.Endpoints) == 0 {
 		return nil, cli.Failf(cli.ExitUsage, "no member serves the etcd API: start the members with --etcd HOST:PORT")
+	}
+	if f.SendsToken(cfg.Endpoints[0]) { // the first endpoint's scheme applies to all
+		cfg.DialOptions = []grpc.DialOption{grpc.WithPerRPCCredentials(tokenSource(f.CurrentToken))}
 	}
 	return clientv3.New(cfg)
 }

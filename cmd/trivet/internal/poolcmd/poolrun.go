@@ -90,7 +90,7 @@ this one, CMD is terminated and the exit status is 1.`,
 		r.client, r.timeout, r.Why = c, f.Timeout, "pool "+r.pool
 		r.Cmd = &exec.Cmd{
 			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
-			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id, "TRIVET_ENDPOINTS="+strings.Join(f.Endpoints, ",")),
+			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id, "TRIVET_ENDPOINTS="+strings.Join(f.ClientEndpoints(), ",")),
 		}
 		r.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, err := r.run(ctx)
