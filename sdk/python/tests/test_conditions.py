@@ -204,7 +204,7 @@ class ConditionsTest(unittest.TestCase):
                 self.assertRaisesRegex(TrivetError, "^not_indexable", self.client.put, f"{name}/a", {"n": "text"})
             self.client.request("DELETE", f"/v1/indexes/{name}")
 
-    def test_a_near_miss_of_a_variable_that_the_client_would_use_is_refused(self) -> None:
+    def test_a_near_miss_of_a_variable_is_refused_only_if_the_client_would_use_the_default_endpoints(self) -> None:
         def configure(environment: dict[str, str], endpoints: str | None = None) -> None:
             Config(endpoints, None, None, None, None, None, None, 10, environment)
 
@@ -220,7 +220,9 @@ class ConditionsTest(unittest.TestCase):
             configure({name: ""})
             configure({name: url, "TRIVET_ENDPOINTS": url})
             configure({name: url}, url)
-        self.assertRaisesRegex(ValueError, "did you mean TRIVET_TOKEN_FILE", configure, {"TRIVET_TOKENFILE": "a"})
+        self.assertRaisesRegex(ValueError, "did you mean TRIVET_CERTS", configure, {"TRIVET_CERT": "a"})
+        configure({"TRIVET_CERT": "a", "TRIVET_TOKENFILE": "a"}, url)
+        configure({"TRIVET_CERT": "a", "TRIVET_TOKENFILE": "a", "TRIVET_ENDPOINTS": url})
         # Kubernetes sets most of these for services named trivet, trivet-ca and trivet-client.
         for name in ("PORT", "SERVICE_HOST", "PORT_7071_TCP", "CA_PORT", "CLIENT_PORT", "TOKENS", "CLIENT_CA", "ID"):
             configure({f"TRIVET_{name}": url})

@@ -112,6 +112,10 @@ class Attempt:
         body, end = self.call.batch.begin() if self.call.batch else (self.call.body, None)
         response = yield from self._exchange(connection, self.call, body)
         result = response if response.status < 300 or response.status == 304 else _problem(response)
+        if response.status == 426 and self.endpoint.schemeless and not connection.secure:
+            self._reusable = False
+            self.endpoint.use_https()
+            result = {"code": "unavailable", "detail": f"{self.endpoint.authority} requires HTTPS", "retryable": True, "outcome": "not_applied"}
         self.result = end(result) if end and self.wanted else result  # any thread may advance an unwanted attempt
 
     def _connect(self) -> Generator[Interest | None, None, Connection]:
@@ -135,7 +139,7 @@ class Attempt:
     def _exchange(self, connection: Connection, call: Call, body: bytes) -> Generator[Interest | None, None, Response]:
         endpoint, self._reusable, intact = self.endpoint, False, True
         headers = {"host": endpoint.authority}
-        if self.token and endpoint.sees_token and call is not PROBE:
+        if self.token and endpoint.sees(self.token, connection) and call is not PROBE:
             headers["authorization"] = f"Bearer {self.token}"
         if body or call.method != "GET":
             headers["content-length"] = str(len(body))

@@ -8,7 +8,7 @@ from time import monotonic
 from urllib.parse import urlsplit
 
 from ._errors import warn_ignored
-from ._variables import variable
+from ._variables import refuse_near_miss
 
 FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
@@ -57,7 +57,7 @@ class Config:
         environment: Mapping[str, str],
     ) -> None:
         def env(name: str) -> str | None:
-            return variable(environment, f"TRIVET_{name}")
+            return environment.get(f"TRIVET_{name}") or None
 
         certs = certs or env("CERTS")
 
@@ -90,9 +90,15 @@ class Config:
 
         if endpoints is None:
             listed = in_certs("endpoints")
-            endpoints = env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else DEFAULT_ENDPOINTS)
+            endpoints = env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else None)
+        if endpoints is None:  # after a typo, the client would write to another cluster than the intended one
+            refuse_near_miss(environment, "TRIVET_ENDPOINTS")
+            if not certs:
+                refuse_near_miss(environment, "TRIVET_CERTS")
+            endpoints = DEFAULT_ENDPOINTS
         names = re.findall(r"[^\s,]+", endpoints if isinstance(endpoints, str) else ",".join(endpoints))
         self.endpoints = [_parse_endpoint(name, self.secured) for name in names]
+        self.schemeless = {url for name, url in zip(names, self.endpoints, strict=True) if "://" not in name}
         if not self.endpoints:
             raise ValueError("there are no endpoints")
         if not timeout > 0:

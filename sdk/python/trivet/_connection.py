@@ -47,6 +47,10 @@ class Connection:
         self.node: bytes | None = None  # the member that last responded on it
         self.active = monotonic()  # when bytes last moved
 
+    @property
+    def secure(self) -> bool:
+        return self._tls is not None
+
     def connect(self, address: Any) -> Steps:
         with contextlib.suppress(BlockingIOError):
             self._socket.connect(address)

@@ -36,7 +36,7 @@ class Endpoint:
         self.tls = config.tls if parts.scheme == "https" else None
         self.host, self._port = (parts.hostname or "").encode("idna").decode(), parts.port or (443 if self.tls else 80)
         self.authority = (f"[{self.host}]" if ":" in self.host else self.host) + (f":{parts.port}" if parts.port else "")
-        self.sees_token = bool(self.tls) or not config.secured
+        self.schemeless, self._config = url in config.schemeless, config
         self.heard = -math.inf  # when it last served a call
         self.turn = 0  # selects the address that a new connection tries first
         self.stopping = False  # whether it has said so since its last probe; each call would then cost it a handshake
@@ -50,6 +50,20 @@ class Endpoint:
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(self.host).version == 4:
                 self._addresses, self._expires = [(socket.AF_INET, (self.host, self._port))], math.inf
+
+    def sees(self, token: str, connection: Connection) -> bool:
+        """Over plain HTTP, a client with a CA sends no token, and an API token needs an explicit `http://`.
+
+        A secured member refuses such a request anyway, and an unsecured one needs no token. Other tokens are for a proxy.
+        """
+        return connection.secure or not (self._config.secured or (self.schemeless and token.startswith("tv1.")))
+
+    def use_https(self) -> None:
+        """Switches new connections to HTTPS."""
+        self.tls, self.url = self._config.tls, self.url.replace("http://", "https://", 1)
+        for connection in self._idle.copy():
+            if not connection.secure:
+                self._drop(connection)
 
     def addresses(self) -> Generator[None, None, list[Address]]:
         """Resolves the host. The previous addresses serve if the lookup fails or is slow."""

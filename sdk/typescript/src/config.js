@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { milliseconds } from './duration.js';
 import { now } from './time.js';
-import { variable } from './variables.js';
+import { refuseNearMiss } from './variables.js';
 
 const defaultEndpoints = 'http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073';
 const reloadEvery = 3000;
@@ -43,7 +43,7 @@ export class Config {
 
   /** @param {Options & {[environment]?: NodeJS.ProcessEnv}} options */
   constructor(options) {
-    const env = (/** @type {string} */ name) => variable(options[environment] ?? process.env, `TRIVET_${name}`);
+    const variables = options[environment] ?? process.env, env = (/** @type {string} */ name) => variables[`TRIVET_${name}`] || undefined;
     const certs = options.certs || env('CERTS');
     const inCerts = (/** @type {string} */ name) => (certs && existsSync(join(certs, name)) ? join(certs, name) : undefined);
     // A directory may rely on the system's CAs. One with none of the files is a mistake, which reading ca.crt reports.
@@ -61,8 +61,14 @@ export class Config {
     if (file && statSync(file).isFile()) this.#file = file; // a pipe can be read only once
 
     const listed = inCerts('endpoints');
-    const endpoints = options.endpoints ?? env('ENDPOINTS') ?? (listed ? readText(listed).replace(/#.*/g, '') : defaultEndpoints);
-    this.endpoints = String(endpoints).split(/[\s,]+/).filter(Boolean).map((text) => parseEndpoint(text, this.secured));
+    const endpoints = options.endpoints ?? env('ENDPOINTS') ?? (listed ? readText(listed).replace(/#.*/g, '') : undefined);
+    if (endpoints === undefined) { // the client would write to another cluster than the intended one
+      refuseNearMiss(variables, 'TRIVET_ENDPOINTS');
+      if (!certs) refuseNearMiss(variables, 'TRIVET_CERTS');
+    }
+    const names = String(endpoints ?? defaultEndpoints).split(/[\s,]+/).filter(Boolean);
+    this.endpoints = names.map((text) => parseEndpoint(text, this.secured));
+    this.schemeless = new Set(this.endpoints.filter((_, i) => !names[i]?.includes('://')));
     if (this.endpoints.length === 0) throw new TypeError('there are no endpoints');
     this.timeout = milliseconds('timeout', options.timeout ?? 10_000);
     if (!(this.timeout > 0)) throw new RangeError('the timeout must be positive');

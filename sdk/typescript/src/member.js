@@ -39,6 +39,8 @@ export class Member {
   #ready = true;
   #probed = -Infinity;
   #probing = false;
+  /** The plain connections from before a switch to HTTPS. @type {Pool | undefined} */
+  #formerPool;
 
   /**
    * @param {URL} url
@@ -46,11 +48,34 @@ export class Member {
    */
   constructor(url, config) {
     this.url = url;
+    this.config = config;
     this.balanced = config.endpoints.length === 1;
-    this.protocol = url.protocol === 'https:' ? https : http;
-    this.seesToken = this.protocol === https || !config.secured;
     this.base = url.pathname.replace(/\/$/, '');
     this.pool = new Pool(url, config.tls);
+  }
+
+  get schemeless() { return this.config.schemeless.has(this.url); }
+
+  /**
+   * Over plain HTTP, a client with a CA sends no token, and an API token needs an explicit `http://`. A secured member
+   * refuses such a request anyway, and an unsecured one needs no token. Other tokens are for a proxy.
+   * @param {string} token
+   */
+  sees(token) {
+    return this.pool.secure || !(this.config.secured || (this.schemeless && token.startsWith('tv1.')));
+  }
+
+  /** Switches later attempts to HTTPS. They get a new pool, so that none can be given a plain connection. */
+  useHttps() {
+    if (this.pool.secure) return;
+    const url = Object.assign(new URL(this.url), { protocol: 'https:', port: String(this.pool.port) });
+    [this.#formerPool, this.pool] = [this.pool, new Pool(url, this.config.tls)];
+    this.#formerPool.closeIdle(() => true);
+  }
+
+  close() {
+    this.#formerPool?.close();
+    this.pool.close();
   }
 
   /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
@@ -124,6 +149,7 @@ export class Attempt {
   done = false;
   #background = false;
   #request;
+  #pool;
   #wait;
   #watched = false;
   #received = Infinity;
@@ -150,22 +176,22 @@ export class Attempt {
       report(this);
     };
     const broken = (/** @type {NodeJS.ErrnoException} */ error) => finish({
-      code: 'unavailable', detail: `${member.url.origin}: ${error.message || error.code}`, retryable: true, outcome: this.sent ? 'unknown' : 'not_applied',
+      code: 'unavailable', detail: `${secure ? 'https' : 'http'}://${member.url.host}: ${error.message || error.code}`, retryable: true, outcome: this.sent ? 'unknown' : 'not_applied',
     });
     /** @type {Record<string, string | number>} */
     const headers = {};
-    if (token && member.seesToken) headers.authorization = `Bearer ${token}`;
+    if (token && member.sees(token)) headers.authorization = `Bearer ${token}`;
     if (call.body) headers['content-length'] = Buffer.byteLength(call.body);
     Object.assign(headers, call.headers);
-    const { host, port, agent } = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
-    const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path, headers });
+    const { host, port, agent, secure } = this.#pool = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
+    const request = this.#request = (secure ? https : http).request({ host, port, agent, method: call.method, path, headers });
     member.expect(this.began + this.#wait);
     request.on('error', broken);
     request.on('socket', (socket) => {
       this.node = nodes.get(socket);
       if (this.#watched) socket.setTimeout(silence + this.#wait);
       if (this.#background) socket.unref();
-      if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.sent = true; });
+      if (socket.connecting) socket.once(secure ? 'secureConnect' : 'connect', () => { this.sent = true; });
       else this.sent = true;
       if (call.exchange) request.end((exchange = call.exchange()).body);
     });
@@ -183,6 +209,10 @@ export class Attempt {
       const chunks = [];
       response.on('data', (chunk) => chunks.push(chunk)).on('end', () => {
         this.body = Buffer.concat(chunks);
+        if (status === 426 && member.schemeless && !secure) {
+          member.useHttps();
+          return finish({ code: 'unavailable', detail: `${member.url.host} requires HTTPS`, retryable: true, outcome: 'not_applied' });
+        }
         finish(ok ? undefined : problemOf(status, this.body.toString()), socket);
       });
     });
@@ -215,7 +245,7 @@ export class Attempt {
 
   cancel() {
     this.member.abandoned.delete(this);
-    this.member.pool.cancel(this.#request);
+    this.#pool.cancel(this.#request);
   }
 }
 

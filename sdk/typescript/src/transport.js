@@ -249,6 +249,6 @@ export class Transport {
 
   close() {
     this.closed = true;
-    for (const { pool } of this.#members) pool.close();
+    for (const member of this.#members) member.close();
   }
 }

@@ -1,26 +1,18 @@
-/** The CLI uses this variable, although it is one letter away from TRIVET_TOKEN. */
-const known = 'TRIVET_TOKENS';
-/** Too many words are one letter away from a shorter name. */
-const shortestTypo = 'TRIVET_'.length + 4;
-
 /**
- * Returns an environment variable, or undefined if it is unset or empty. In that case, a variable with nearly its name
- * is an error, as in the CLI: without the setting, the client could write to another cluster.
- * @type {(environment: NodeJS.ProcessEnv, name: string) => string | undefined}
+ * Refuses a variable that has nearly this name, unless the name itself is set.
+ * @type {(environment: NodeJS.ProcessEnv, name: string) => void}
  */
-export function variable(environment, name) {
-  if (environment[name]) return environment[name];
-  for (const other of Object.keys(environment)) {
+export function refuseNearMiss(environment, name) {
+  if (environment[name]) return;
+  for (const [other, value] of Object.entries(environment)) {
     const plain = other.trim().replaceAll('-', '_').toUpperCase();
-    if (!plain.startsWith('TRIVET_') || !environment[other]) continue;
-    if (plain === name || (plain !== known && plain.length >= shortestTypo && isTypo(plain, name))) {
+    if (value && plain.startsWith('TRIVET_') && (plain === name || isTypo(plain, name))) {
       const quoted = JSON.stringify(other).replaceAll('\ufeff', '\\ufeff');
       throw new TypeError(
         `unknown environment variable ${quoted}: did you mean ${name}? Correct its name, or unset it`,
       );
     }
   }
-  return undefined;
 }
 
 /**

@@ -234,7 +234,7 @@ test('a new index is strict unless strict is false, and a declaration without it
   }
 });
 
-test('a near miss of a variable that the client would use is refused', () => {
+test('a near miss of a variable is refused only if the client would use the default endpoints', () => {
   const configure = (env, options) => new Config({ ...options, [environment]: env });
   const url = 'http://127.0.0.1:1';
   for (const name of 'TRIVET_ENDPOINT TRIVET_ENDPIONTS TRIVET_ENDPOINTSS trivet-endpoints \ufeffTRIVET_ENDPOINTS'.split(
@@ -245,7 +245,9 @@ test('a near miss of a variable that the client would use is refused', () => {
     configure({ [name]: url, TRIVET_ENDPOINTS: url });
     configure({ [name]: url }, { endpoints: url });
   }
-  assert.throws(() => configure({ TRIVET_TOKENFILE: 'a' }), /did you mean TRIVET_TOKEN_FILE/);
+  assert.throws(() => configure({ TRIVET_CERT: 'a' }), /did you mean TRIVET_CERTS/);
+  configure({ TRIVET_CERT: 'a', TRIVET_TOKENFILE: 'a' }, { endpoints: url });
+  configure({ TRIVET_CERT: 'a', TRIVET_TOKENFILE: 'a', TRIVET_ENDPOINTS: url });
   // Kubernetes sets most of these for services named trivet, trivet-ca and trivet-client.
   for (const name of 'PORT SERVICE_HOST PORT_7071_TCP CA_PORT CLIENT_PORT TOKENS CLIENT_CA ID'.split(' '))
     configure({ [`TRIVET_${name}`]: url });
