@@ -272,14 +272,6 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(*map(client.get, "abcd"))
         self.assertEqual([op["key"] for op in on_batch.call_args.args[0]["ops"]], ["b", "d"])
 
-    async def test_queries_go_alone_after_a_member_has_not_known_their_operation(self) -> None:
-        problem = {"code": "bad_request", "outcome": "not_applied", "detail": 'ops[0]: unknown field "index"'}
-        refuse = mock.Mock(return_value=(400, {}, json.dumps(problem).encode()))
-        client = self.client(refuse)
-        for _ in range(2):
-            pages = await asyncio.gather(*(client.query_page("numbers", equal=[n]) for n in (1, 2)))
-            self.assertEqual(([len(page.items) for page in pages], refuse.call_count), ([1, 0], 1))
-
     async def test_batches_shrink_for_large_values_and_a_slow_cluster_and_grow_again(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
             sizes.append(len(batch["ops"]))

@@ -129,7 +129,7 @@ class Api:
             if lasting:
                 process.pending.add(ticket)
             batcher = operation and self._batcher(process, "writes" if write else "queries" if operation[0] == "query" else "reads")
-            encoded = operation and batcher and batcher.gathers(gate, ticket.began) and encode_operation(operation, query, call)
+            encoded = operation and batcher and batcher.gathers(gate) and encode_operation(operation, query, call)
             if batcher and encoded and (result := await batcher.submit(Entry(call, encoded, ticket), gate)):
                 return result
             # A write that may have been applied must not be refused as unsent.
@@ -164,7 +164,7 @@ class Api:
         return response
 
     def _batcher(self, process: Process, kind: str) -> Batcher:
-        """Queries have their own, because one can take much longer than a get, and older members have no such operation."""
+        """Queries have their own, because one can take much longer than a get."""
         if not (batcher := process.batchers.get(kind)):
             send = partial(self._transmit, process, kind == "writes")
             batcher = process.batchers.setdefault(kind, Batcher(self.runtime, self.decode, send, process.pending))

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Awaitable, Callable
 from time import monotonic
 from typing import Any
@@ -19,8 +18,6 @@ FEW = 4  # with fewer requests in flight, a call rarely finds others
 MAX_BYTES = 128 * 1024  # keeps a request within the usual body limit of proxies
 RESPONSE_BYTES = 256 * 1024  # batches shrink until their responses have about this size
 LONGEST_BATCH = 0.75  # they also shrink if one takes longer than this, or than a third of its callers' time
-UNSUPPORTED_FOR = 60.0  # how long calls go alone after a member has not known their operation
-_UNSUPPORTED = re.compile('unknown (op "query"|field "index")')
 
 Send = Callable[[Call, float], Awaitable[Response]]
 
@@ -35,7 +32,7 @@ class Batcher:
     def __init__(self, runtime: Runtime[Any], decode: Callable[[bytes], Any], send: Send, pending: set[object]) -> None:
         self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
         self._open: dict[Gate, _Sender] = {}
-        self._limit, self._unsupported_until = MAX_CALLS, 0.0
+        self._limit = MAX_CALLS
         self._crowded = True  # whether the last call that looked for others found any; a lone caller saves that turn
 
     def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
@@ -48,10 +45,10 @@ class Batcher:
         fitting = min(calls // 2, self._limit) if slow else RESPONSE_BYTES * calls // (size + 1)
         self._limit = max(min(fitting, self._limit + 1, MAX_CALLS), 1)
 
-    def gathers(self, gate: Gate, now: float) -> bool:
+    def gathers(self, gate: Gate) -> bool:
         """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
         likely = (self._crowded or gate.in_flight() >= FEW) if self._runtime.has_turns else not gate.has_room()
-        return likely and self._limit > 1 and now >= self._unsupported_until
+        return likely and self._limit > 1
 
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
         """Returns the call's result, or None if it must be sent alone."""
@@ -137,8 +134,6 @@ class _Sender:
         except TrivetError as error:  # the calls meet it again on their own, if it concerns them
             if error.code == "session_expired":
                 batch.disband(error.problem)
-            elif error.code == "bad_request" and _UNSUPPORTED.search(str(error)):
-                batcher._unsupported_until = monotonic() + UNSUPPORTED_FOR
         finally:
             batcher.learn(len(entries), response, sent, deadline)
 

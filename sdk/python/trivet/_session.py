@@ -42,8 +42,7 @@ def session_header(session: int, first_seq: int, place: int = 0) -> str:
 
 def ends_session(problem: Problem) -> bool:
     """Reports whether a write's session has expired, or a clone of this process has overtaken the write in it."""
-    overtaken = problem["code"] == "bad_request" and problem["outcome"] == "unknown" and "was acknowledged" in problem.get("detail", "")
-    return bool(overtaken or problem["code"] == "session_expired")
+    return problem["code"] == "session_expired" or problem.get("subcode") == "seq_acknowledged"
 
 
 class Session:

@@ -128,6 +128,7 @@ def start_server() -> Server:
     """
     if not (binary := shutil.which("trivet")):
         raise FileNotFoundError("the test server needs the command trivet in the PATH")
+    deadline = monotonic() + _START_TIME
     for _ in range(_MAX_STARTS):
         server, failure = Server(binary), "it was interrupted"
         try:
@@ -139,7 +140,7 @@ def start_server() -> Server:
         finally:
             if failure:
                 server.stop()
-        if "in use" not in failure:
+        if monotonic() > deadline:
             break
     raise RuntimeError(f"the test server did not start: {failure}")
 

@@ -51,7 +51,7 @@ export class Api {
     this.transport = new Transport(config);
     this.#sessions = new Sessions(this.transport);
     const { reads, writes } = this.#gates;
-    // A query can take much longer than a get, and older members have no such operation.
+    // A query can take much longer than a get.
     this.#batchers = { reads: this.#batcher(reads), queries: this.#batcher(reads), writes: this.#batcher(writes, this.#sessions) };
   }
 
@@ -103,7 +103,7 @@ export class Api {
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
     const batcher = write ? this.#batchers.writes : options.op === 'query' ? this.#batchers.queries : this.#batchers.reads;
-    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, batcher.gathers(began) ? operationOf(call, options) : undefined, began), write));
+    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, batcher.gathers() ? operationOf(call, options) : undefined, began), write));
   }
 
   /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */

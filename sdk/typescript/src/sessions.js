@@ -84,7 +84,7 @@ export class Sessions {
       session: session.id, seq,
       header: (place) => `${session.id};seq=${seq + place};ack=${seq - 1}`,
       failed: (error) => {
-        const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown' && error.message.includes('was acknowledged');
+        const overtaken = error instanceof TrivetError && error.problem.subcode === 'seq_acknowledged';
         session.laden ||= error instanceof TrivetError && error.outcome === 'unknown';
         lost ||= overtaken || hasCode(error, 'session_expired');
         if (lost && pool === this.#idle) this.#idle = [];

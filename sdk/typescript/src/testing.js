@@ -36,20 +36,22 @@ const supervisor = `
 
 /**
  * Starts an empty cluster of one member on free ports, with `trivet` from the PATH. It ignores all `TRIVET_` variables.
- * It does not keep the process alive, and ends with it at the latest. If a test runner reuses its processes, call `stop`.
- * @returns {Promise<TestServer>}
+ * It does not keep the process alive, and ends with it at the latest. If a test runner reuses its processes, call `stop`,
+ * or declare the server with `await using`.
+ * @returns {Promise<TestServer & AsyncDisposable>}
  */
 export async function startServer() {
   for (let starts = 1; ; starts++) {
     try {
       return await start();
     } catch (error) {
-      if (starts === maxStarts || !String(error).includes('in use')) throw error;
+      const timedOut = error instanceof Error && hasCode(error.cause, 'unavailable');
+      if (starts === maxStarts || timedOut) throw error;
     }
   }
 }
 
-/** @returns {Promise<TestServer>} */
+/** @returns {Promise<TestServer & AsyncDisposable>} */
 async function start() {
   const [api, peer] = await freeAddresses();
   const id = `test-${randomBytes(8).toString('hex')}`;
@@ -105,7 +107,7 @@ async function start() {
     throw new Error(`the test server did not start: ${log.trim() || error}`, { cause: error });
   }
   for (const handle of handles) handle.unref();
-  return { trivet, endpoint, stop };
+  return { trivet, endpoint, stop, [Symbol.asyncDispose]: stop };
 }
 
 async function freeAddresses() {

@@ -235,20 +235,6 @@ test('only calls whose trace is not sampled share a request', async (t) => {
   assert.equal(sizes[0], 2);
 });
 
-test('queries go alone after a member has not known their operation', async (t) => {
-  let batches = 0;
-  const detail = 'ops[0]: unknown field "index"';
-  const body = JSON.stringify({ code: 'bad_request', status: 400, outcome: 'not_applied', detail });
-  const client = await proxied(t, async () => {
-    batches++;
-    return { status: 400, body };
-  });
-  for (let round = 0; round < 2; round++) {
-    const pages = await Promise.all([1, 2].map((n) => client.queryPage('numbers', { equal: [n] })));
-    assert.deepEqual([pages[0].items.length, pages[1].items.length, batches], [1, 0, 1]);
-  }
-});
-
 test('batches shrink for large values and a slow cluster, and grow again', async (t) => {
   const clock = performance.now.bind(performance);
   let [delay, skipped, largest] = [0, 0, 0];
