@@ -208,7 +208,7 @@ class ResolverTest(unittest.TestCase):
             await self.client._api.send("PUT", "/v1/locks/l", repeatable=True, urgent=True, timeout=timeout, stop=lost.is_set)
 
         with mock.patch("socket.getaddrinfo", hang):
-            run(keep_alive(THREADS, 2, time.monotonic(), renew, lost, lost.set, lost.set))
+            run(keep_alive(THREADS, 2, time.monotonic(), renew, lost, lost.set, lambda _: lost.set()))
             self.assertTrue(lost.wait(30))
 
     def test_a_lookup_that_timed_out_is_soon_repeated_without_blocking(self) -> None:

@@ -1,5 +1,6 @@
 import asyncio
 import math
+import os
 import threading
 from collections.abc import Coroutine
 from time import monotonic
@@ -19,6 +20,12 @@ class Source:
 
     def __init__(self, api: Api, queue: str, ending: Flag) -> None:
         self.api, self.queue, self.ending, self.path = api, queue, ending, f"/v1/queues/{escape(queue)}"
+        self._pid = os.getpid()
+
+    @property
+    def inherited(self) -> bool:
+        """Reports whether this is a forked child of the worker's process. Tasks and greenlets survive a fork, but the jobs stay the parent's."""
+        return os.getpid() != self._pid
 
 
 class BaseJob(Generic[E]):
@@ -35,7 +42,7 @@ class BaseJob(Generic[E]):
         self._source, self._receipt, self._path = source, raw["receipt"], f"{source.path}/jobs/{escape(self.id)}"
         self._is_suspect: bool = raw.get("suspect", False)
         self._received, self._finished = monotonic(), source.api.runtime.event()
-        self._ended = self._acknowledging = self._interrupted = self._unawaited = False
+        self._ended = self._acknowledging = self._interrupted = self._delayed = self._unawaited = False
 
     async def _done(self, ops: Objects) -> TxnResult:
         source, self._unawaited = self._source, False
@@ -54,11 +61,19 @@ class BaseJob(Generic[E]):
             self._interrupted = True
             self.canceled.set()
 
+    def _overdue(self, outage: bool) -> None:
+        """Cancels a job that another worker may get. A handler that blocks the process would do so in every attempt, so that attempt counts."""
+        if not self.canceled.is_set():
+            self._delayed = not outage
+            self._interrupt()
+
     async def _extend(self, timeout: float) -> None:
         path, body = f"{self._path}/extend", {"receipt": self._receipt}
         await self._source.api.send("POST", path, None, body, repeatable=True, timeout=timeout, urgent=True, stop=self._finished.is_set)
 
     async def _release(self, **how: object) -> None:
+        if self._source.inherited:
+            return
         ending, body = self._source.ending, present(receipt=self._receipt, **how)
         timeout, earliest = EXIT_TIME if ending.is_set() else math.inf, monotonic() + EXIT_TIME
 

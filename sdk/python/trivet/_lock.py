@@ -7,6 +7,7 @@ which `continues` the previous one: however many waiters crash, their places end
 import asyncio
 import contextlib
 import math
+import os
 import threading
 from collections.abc import Callable, Coroutine, Generator
 from time import monotonic
@@ -34,6 +35,7 @@ class BaseLock(Generic[E]):
         """Set when the lock is released, or may be lost."""
         self._api, self._path, self._released = api, f"/v1/locks/{escape(name)}", False
         self._expired: Callable[[], bool] = lambda: False
+        self._pid = os.getpid()  # a forked child inherits this object, but not the lock or a place in its queue
 
     async def _renew(self, timeout: float) -> None:
         await self._api.send("PUT", self._path, None, {"token": self.token}, repeatable=True, urgent=True, timeout=timeout, stop=self.lost.is_set)
@@ -48,6 +50,8 @@ class BaseLock(Generic[E]):
 
     async def _release(self, failed: bool = False) -> None:
         """If the block has `failed`, a loss is only logged, so that it does not replace the block's error."""
+        if os.getpid() != self._pid:
+            return
         # A process that was blocked or paused has not noticed its loss yet.
         first, noticed, was_held = not self._released, self.lost.is_set(), not self._expired()
 
@@ -73,7 +77,10 @@ class Lock(BaseLock[threading.Event]):
     """
 
     def release(self) -> None:
-        """Raises only `lock_lost`, if the lock was lost before this call. A lock that cannot be released expires."""
+        """Raises only `lock_lost`, if the lock was lost before this call. A lock that cannot be released expires.
+
+        In a forked child, it does nothing.
+        """
         run(self._release())
 
     def __enter__(self) -> "Lock":
@@ -145,6 +152,8 @@ class Acquisition:
             raise
         except BaseException as error:
             self._lock.lost.set()
+            if os.getpid() != self._lock._pid:
+                raise
             if self._keys and has_code(error, "unavailable"):  # the caller's time is up
                 runtime.spawn(self._leave)
             elif self._keys or self._lock.token:
@@ -156,13 +165,13 @@ class Acquisition:
             pending.discard(self)
 
     async def _acquire(self) -> None:
-        lock, since = self._lock, monotonic()
+        lock, lost, since = self._lock, self._lock.lost, monotonic()
         while True:
             try:
                 lock.token = await self._wait()
                 if self._api.closed:
                     raise TrivetError(CLOSED.copy())
-                lock._expired = await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lock.lost, lock.lost.set, lock.lost.set)
+                lock._expired = await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lost, lost.set, lambda _: lost.set())
                 return
             except TrivetError as error:
                 if error.code in ("locked", "guard_failed"):  # the place has ended, or the lock expired before its grant was noticed
@@ -209,7 +218,7 @@ class Acquisition:
             for token in strays:
                 await self._lock._free(token)
 
-        if strays := set(self._granted) - {self._lock.token}:
+        if (strays := set(self._granted) - {self._lock.token}) and os.getpid() == self._lock._pid:
             with contextlib.suppress(RuntimeError):  # without a thread, it expires
                 self._api.runtime.spawn(free)
 

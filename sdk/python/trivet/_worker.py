@@ -70,7 +70,8 @@ class Worker:
         finally:
             self._receiving.set()
             try:
-                await self._runtime.finish(self._drain)
+                if not self._source.inherited:
+                    await self._runtime.finish(self._drain)
             finally:
                 self._handling.set()  # a cancellation ends the grace period
 
@@ -89,7 +90,7 @@ class Worker:
         self.api.process.transport.sweep()
 
     def _stopping(self) -> bool:
-        return bool((self.stop and self.stop.is_set()) or self._receiving.is_set())
+        return bool((self.stop and self.stop.is_set()) or self._receiving.is_set() or self._source.inherited)
 
     async def _shut_down(self) -> None:
         try:
@@ -200,7 +201,7 @@ class Worker:
     async def _process(self, job: Job, since: float, exclusive: bool, predecessor: Job | None) -> None:
         """Runs a job and commits its outcome. The handler of its group's previous job may still run, although that job is gone."""
         with contextlib.suppress(TrivetError):
-            overdue = job._interrupt if exclusive else lambda: None
+            overdue = job._overdue if exclusive else lambda _: None
             await keep_alive(self._runtime, self.visibility, since, job._extend, job._finished, job._interrupt, overdue)
             if predecessor and not await self._runtime.wait(predecessor._finished, EXIT_TIME):
                 self._free_slot(job)  # so that other groups proceed
@@ -216,6 +217,8 @@ class Worker:
 
     async def _attempt(self, job: Job, exclusive: bool) -> None:
         error = await self._handle(job, exclusive)
+        if self._source.inherited:
+            return
         if error is None and not job._ended:
             try:
                 await job._done(())
@@ -227,7 +230,7 @@ class Worker:
         if job._ended:
             return
         text = f"{type(error).__name__}: {error}"[:1024].encode(errors="replace").decode()
-        if job._interrupted or has_code(error, "job_lost"):
+        if (job._interrupted and not job._delayed) or has_code(error, "job_lost"):
             await job._release(refund=True)  # if the job was deleted, this frees its group
         elif isinstance(error, PermanentError) or 0 < self.max_attempts <= job.attempt:
             await job._release(error=text, dead=True)
@@ -246,6 +249,8 @@ class Worker:
                 if job._unawaited or (job._acknowledging and not job._ended):
                     raise TypeError("job.done was not awaited")
             except BaseException as error:
+                if self._source.inherited:  # the child is exiting
+                    raise
                 errors.append(error)
             finally:
                 returned.set()
@@ -270,6 +275,8 @@ class Worker:
                 self._free_slot(job)  # its group waits, but no other
         if not errors and job.canceled.is_set() and not job._ended:  # the handler may have returned only because of that
             errors.append(RuntimeError("the job was canceled, and its handler returned without calling job.done"))
+        if errors and job._delayed and job._interrupted and not isinstance(errors[0], PermanentError):
+            return TimeoutError("the job was not renewed in time, because this process was blocked")
         if errors and job.canceled.is_set() and not job._interrupted and not isinstance(errors[0], PermanentError):
             return TimeoutError(f"timed out after {self.job_timeout} s: {errors[0]}")
         return errors[0] if errors else None

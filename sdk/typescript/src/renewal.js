@@ -9,7 +9,8 @@ import { now, pause } from './time.js';
  * @property {(options: ApiOptions) => Promise<unknown>} renew
  * @property {AbortSignal} stop
  * @property {(cause: unknown) => void} lost Called if the cluster says so.
- * @property {(cause: unknown) => void} overdue Called while it may have expired, from a tenth of the TTL before that.
+ * @property {(outage: unknown) => void} overdue Called while it may have expired, from a tenth of the TTL before that.
+ *   It gets the error of a renewal that had enough time. Without one, the delay was this process's own.
  */
 
 /**
@@ -25,16 +26,17 @@ export async function keepAlive({ ttl, since, renew, stop, lost, overdue }) {
   };
   if (now() - since > ttl / 3) await once(ttl * 0.9);
   void (async () => {
-    let failure;
+    let outage;
     while (await pause(since + ttl / 3 - now(), stop)) {
       const left = since + ttl * 0.9 - now();
-      if (left <= 0) overdue(failure);
+      if (left <= 0) overdue(outage);
       try {
         await once(left > 0 ? left : ttl / 2);
+        outage = undefined;
       } catch (error) {
         if (stop.aborted) return;
         if (hasCode(error, 'guard_failed', 'job_lost', 'closed')) return lost(error);
-        failure = error;
+        if (left > ttl / 3) outage = error;
         if (!hasCode(error, 'unavailable')) await pause(Math.min(ttl / 20, 500), stop);
       }
     }

@@ -1,7 +1,6 @@
 /** @import { Api } from './api.js' */
 /** @import { Job, Op, Payload, TxnResult, WorkOptions } from './types.js' */
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
-import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { milliseconds } from './duration.js';
 import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
@@ -65,7 +64,6 @@ export class Worker {
     this.handler = handler;
     this.path = `/v1/queues/${segment(queue)}`;
     this.options = { signal, concurrency: ordered ? 1 : concurrency, maxAttempts, visibility, jobTimeout, grace, backoff, maxBackoff, ordered, onError };
-    setMaxListeners(0, this.#handling.signal);
   }
 
   async run() {
@@ -171,7 +169,7 @@ export class Worker {
   async #process(delivery, since, predecessor) {
     const { id, receipt, attempt, group } = delivery, { visibility, ordered, onError } = this.options;
     const exclusive = ordered || group !== undefined, cancel = new AbortController(), finished = new AbortController();
-    let ended = false, acknowledging = false, interrupted = false;
+    let ended = false, acknowledging = false, interrupted = false, delayed = false;
     const interrupt = (/** @type {unknown} */ reason) => {
       if (acknowledging || cancel.signal.aborted) return;
       interrupted = true;
@@ -200,7 +198,11 @@ export class Worker {
     try {
       await keepAlive({
         ttl: visibility, since, stop: finished.signal, lost: interrupt,
-        overdue: (cause) => exclusive && interrupt(new Error('another worker may have the job', { cause })),
+        overdue: (outage) => {
+          if (!exclusive || cancel.signal.aborted) return;
+          delayed = !outage; // a handler that blocks the process would do so in every attempt, so this one counts
+          interrupt(new Error(`the job was not renewed in time, because ${outage ? 'of an outage' : 'this process was blocked'}`, { cause: outage }));
+        },
         renew: (options) => this.api.send('POST', `${this.path}/jobs/${segment(id)}/extend`, { ...options, body: { receipt } }),
       });
       if (predecessor && await Promise.race([predecessor, pause(exitTime, finished.signal)])) {
@@ -217,7 +219,7 @@ export class Worker {
       if (!ended && canceled) throw cancel.signal.reason;
       if (!ended) await commit([]);
     } catch (error) {
-      const refund = !started || interrupted || hasCode(error, 'job_lost');
+      const refund = !started || (interrupted && !delayed) || hasCode(error, 'job_lost');
       if (started) onError(error, job);
       // Releasing a job that was deleted frees its group.
       if (!ended) await this.#release(delivery, refund ? { refund } : this.#failure(attempt, error)).catch((cause) => hasCode(cause, 'job_lost') || onError(cause, job));
