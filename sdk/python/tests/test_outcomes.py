@@ -44,7 +44,7 @@ class JobTest(OutcomeTest):
             self.client.work(queue, stop_and_handle, stop=stop, backoff=0, **options)
         if self.client.request("GET", f"/v1/queues/{queue}")["dead"]:
             return "dead"
-        jobs = self.client.request("POST", f"/v1/queues/{queue}/receive", body={}, repeatable=True)["jobs"]
+        jobs = self.client.request("POST", f"/v1/queues/{queue}/receive", body={})["jobs"]
         return jobs[0]["attempt"] if jobs else None
 
     @staticmethod
@@ -64,6 +64,28 @@ class JobTest(OutcomeTest):
         for handler in (self.wait, self.swallow):
             self.assertEqual(self.next_attempt(handler, job_timeout=0.001), 2)
             self.assertEqual(self.next_attempt(handler, job_timeout=0.001, max_attempts=1), "dead")
+
+    def test_uses_an_attempt_if_its_own_process_delays_its_renewal_but_not_in_an_outage(self) -> None:
+        async def extend(_: Job, timeout: float) -> None:
+            nonlocal skipped
+            skipped += timeout
+            await asyncio.sleep(0)
+            raise TrivetError({"code": "unavailable"})
+
+        async def block(job: AsyncJob) -> None:
+            nonlocal skipped
+            skipped += share * visibility
+            await self.swallow(job)
+
+        visibility = 3
+        with (
+            mock.patch("trivet._renewal.monotonic", lambda: time.monotonic() + skipped),
+            mock.patch.object(AsyncJob, "_extend", extend),
+        ):
+            for share, expected in ((0.91, "dead"), (0.4, "dead"), (0, 1)):  # after 0.4, the renewal begins too late
+                skipped = 0.0
+                attempt = self.next_attempt(block, ordered=True, visibility=visibility, max_attempts=1)
+                self.assertEqual(attempt, expected, share)
 
     def test_is_acknowledged_after_its_cancellation_by_done(self) -> None:
         async def finish(job: AsyncJob) -> None:
@@ -85,6 +107,30 @@ class JobTest(OutcomeTest):
             await asyncio.sleep(0)
 
         self.assertEqual(self.next_attempt(leave_behind), 2)
+
+
+class RequestTest(OutcomeTest):
+    def test_returns_the_jobs_that_a_rival_of_its_receive_has_taken(self) -> None:
+        async def twice(transport: Transport, call: Any, deadline: float) -> Any:
+            patch.stop()
+            winner = await transport.send(call, deadline)
+            call.unused((await transport.send(call, deadline))[0])
+            return winner
+
+        for value in (1, 2):
+            self.client.enqueue(self.name, value)
+        patch, path = mock.patch.object(Transport, "send", twice), f"/v1/queues/{self.name}/receive?values=json"
+        patch.start()
+        for value in (1, 2):
+            [job] = self.client.request("POST", path, body={"wait": "20s"}, wait=20)["jobs"]
+            self.assertEqual((job["json"], job["attempt"]), (value, 1))
+
+    def test_names_the_option_for_the_other_routes_that_take_no_identity(self) -> None:
+        for path in ("/v1/batch", "/v1/free", "/v1/cluster/transfer", "/v1/cluster/members/none/promote"):
+            self.assertRaisesRegex(TypeError, "repeatable", self.client.request, "POST", path)
+        body = {"ops": [{"op": "add", "key": self.name, "delta": 1}]}
+        for options in ({"repeatable": True}, {"headers": {"Idempotency-Key": self.name}}):
+            self.assertEqual(len(self.client.request("POST", "/v1/batch", body=body, **options)["results"]), 1)
 
 
 class LockTest(OutcomeTest):

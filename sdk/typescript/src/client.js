@@ -1,15 +1,15 @@
 /** @import * as t from './types.js' */
-import { gunzipSync } from 'node:zlib';
 import { Api, apiProperty } from './api.js';
-import { requireNestedValues, requireValues } from './conditions.js';
+import { requireValues } from './conditions.js';
 import { Config } from './config.js';
 import { milliseconds } from './duration.js';
-import { bytesOf, duration, encodeTxn, encodeValue, itemOf, parse, segment } from './encoding.js';
+import { bytesOf, duration, encodeTxn, encodeValue, itemOf, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
 import { lock, withLock } from './lock.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { list, matches, queryPage } from './pages.js';
+import { request } from './request.js';
 import { now, pause } from './time.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
@@ -353,21 +353,17 @@ export class Trivet {
    * @returns {Promise<T>}
    */
   async request(method, path, options = {}) {
-    if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
-    const { timeout } = common(options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard'), wait = milliseconds('wait', options.wait);
-    const write = !/^(GET|HEAD)$/i.test(method);
-    if (!write && options.guard !== undefined) throw new TypeError('a read takes no guard');
-    requireValues(options.query ?? {}, /^DELETE$/i.test(method) ? 'delete' : undefined);
-    if (write) for (const [name, value] of Object.entries(options.headers ?? {})) requireValues({ [name.toLowerCase()]: value });
-    if (!path.startsWith('/v1/kv/')) requireNestedValues(options.body); // a key's value is the caller's own document
-    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, timeout, wait, write });
-    if (body.length === 0 || !response?.headers['content-type']?.startsWith('application/json')) return /** @type {T} */ (body);
-    return parse((response.headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString());
+    return request(this.#api, method.toUpperCase(), path, options);
   }
 
   /** Lets pending writes finish, and ends all other calls, watches and renewals. Stop workers and release locks first. */
   close() {
     return this.#api.close();
+  }
+
+  /** Closes the client at the end of the scope of `await using`. */
+  [Symbol.asyncDispose]() {
+    return this.close();
   }
 }
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { after, describe, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { Trivet, TrivetError } from '../src/index.js';
 import { Transport } from '../src/transport.js';
 
@@ -24,8 +25,7 @@ describe('a job', { timeout: 120_000 }, () => {
     };
     await trivet.work(queue, stopAndHandle, { signal: stop.signal, backoff: 0, onError() {}, ...options });
     if ((await trivet.request('GET', `/v1/queues/${queue}`)).dead) return 'dead';
-    return (await trivet.request('POST', `/v1/queues/${queue}/receive`, { body: {}, repeatable: true })).jobs[0]
-      ?.attempt;
+    return (await trivet.request('POST', `/v1/queues/${queue}/receive`, { body: {} })).jobs[0]?.attempt;
   }
   const returnWhenCanceled = (job) => once(job.signal, 'abort');
 
@@ -38,6 +38,28 @@ describe('a job', { timeout: 120_000 }, () => {
     assert.equal(await nextAttempt(returnWhenCanceled, { jobTimeout: 1, maxAttempts: 1 }), 'dead');
   });
 
+  test('uses an attempt if its own process delays its renewal, but not in an outage', async (t) => {
+    const visibility = 3000;
+    const clock = performance.now.bind(performance);
+    let skipped = 0;
+    t.mock.method(performance, 'now', () => clock() + skipped);
+    const { send } = Transport.prototype;
+    t.mock.method(Transport.prototype, 'send', async function (call) {
+      if (!call.path.endsWith('/extend')) return send.call(this, call);
+      skipped += Math.max(call.deadline - performance.now(), 0);
+      await setImmediate();
+      throw new TrivetError({ code: 'unavailable' });
+    });
+    const blockFor = (share) => (job) => {
+      skipped += share * visibility;
+      return returnWhenCanceled(job);
+    };
+    const options = { ordered: true, visibility, maxAttempts: 1 };
+    assert.equal(await nextAttempt(blockFor(0.91), options), 'dead');
+    assert.equal(await nextAttempt(blockFor(0.4), options), 'dead'); // the renewal begins too late to succeed
+    assert.equal(await nextAttempt(blockFor(0), options), 1);
+  });
+
   test('is acknowledged after its cancellation by done, even if that is not awaited', async () => {
     for (const finish of [(job) => job.done(), (job) => void job.done()])
       assert.equal(
@@ -48,6 +70,35 @@ describe('a job', { timeout: 120_000 }, () => {
 
   test('is acknowledged if its handler returns within the grace period', async () => {
     assert.equal(await nextAttempt(() => trivet.get('k'), { grace: 600_000 }), undefined);
+  });
+});
+
+describe('request', () => {
+  test('returns the jobs that a rival of its receive has taken', async (t) => {
+    const queue = randomUUID();
+    for (const value of [1, 2]) await trivet.enqueue(queue, value);
+    const { send } = Transport.prototype;
+    const twice = t.mock.method(Transport.prototype, 'send', async function (call) {
+      twice.mock.restore();
+      const winner = await send.call(this, call);
+      call.unused(await send.call(this, call));
+      return winner;
+    });
+    for (const json of [1, 2]) {
+      const options = { body: { wait: '20s' }, wait: '20s' };
+      const [job] = (await trivet.request('POST', `/v1/queues/${queue}/receive?values=json`, options)).jobs;
+      assert.deepEqual([job.json, job.attempt], [json, 1]);
+    }
+  });
+
+  test('names the option for the other routes that take no identity', async () => {
+    for (const path of ['/v1/batch', '/v1/free', '/v1/cluster/transfer', '/v1/cluster/members/none/promote']) {
+      await assert.rejects(trivet.request('POST', path), { name: 'TypeError', message: /repeatable/ });
+    }
+    const body = { ops: [{ op: 'add', key: randomUUID(), delta: 1 }] };
+    for (const options of [{ repeatable: true }, { headers: { 'Idempotency-Key': randomUUID() } }]) {
+      assert.equal((await trivet.request('POST', '/v1/batch', { body, ...options })).results.length, 1);
+    }
   });
 });
 
