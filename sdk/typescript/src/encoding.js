@@ -1,6 +1,5 @@
 /** @import { Duration, Item, Op, Payload, RawItem, Txn } from './types.js' */
 /** @typedef {(holder: object, name: string, value: unknown) => string | undefined} NumberText Sees each value, parents first, and may give a number its text. */
-import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
 import { requireNestedValues } from './conditions.js';
 import { milliseconds } from './duration.js';
@@ -8,10 +7,9 @@ import { milliseconds } from './duration.js';
 /** The cluster treats a deeper document as bytes. */
 const maxDepth = 32;
 
-// Node 20's JSON has no access to a number's text, so large integers pass through it as marked strings.
-const mark = randomUUID();
-const marked = new RegExp(`"${mark}([\\d.eE+-]+)"`, 'g');
-const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** @typedef {(name: string, value: unknown, context: {source: string}) => unknown} Reviver */
+/** The compiler's library lacks the access to source text. */
+const json = /** @type {{parse: (text: string, reviver: Reviver) => never, rawJSON: (text: string) => object}} */ (/** @type {unknown} */ (JSON));
 
 /** Matches the start of every integer beyond 2^53, but hardly any lease ID, fraction or digits within a string. */
 const largeInteger = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/;
@@ -19,13 +17,11 @@ const largeInteger = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/;
 /** @type {<T>(text: string) => T} */
 export function parse(text) {
   if (!largeInteger.test(text)) return JSON.parse(text);
-  const quoted = text.replace(stringOrNumber, (token) => (/^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token));
-  if (quoted.length === text.length) return JSON.parse(text);
-  return JSON.parse(quoted, (_, value) => (typeof value === 'string' && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value));
+  return json.parse(text, (_, value, { source }) => (typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value));
 }
 
 /** @type {(text: string) => unknown} */
-export const parseNumbersAsText = (text) => JSON.parse(text.replace(stringOrNumber, (token) => (token.startsWith('"') ? token : `"${token}"`)));
+export const parseNumbersAsText = (text) => json.parse(text, (_, value, { source }) => (typeof value === 'number' ? source : value));
 
 /** Reports whether an object may have a number that JSON.stringify would write differently, such as 1.0. @param {string} text */
 export const hasInexactNumber = (text) => (text.match(/[\s:,[]-?(?:\d+[.eE][\d.eE+-]+|\d{16,})(?=[\s,\]}])|-0(?=[\s,\]}])/g) ?? [])
@@ -57,21 +53,17 @@ export const stringify = (document, numberText) => stringifyPlain(document, numb
 
 /** @type {(document: unknown, numberText?: NumberText) => string} */
 function stringifyAny(document, numberText) {
-  let marks = false;
   const text = JSON.stringify(document, function (name, value) {
     const exact = typeof value === 'bigint' ? String(value) : numberText?.(this, name, value);
-    if (exact !== undefined) {
-      marks = true;
-      return mark + exact;
-    }
+    if (exact !== undefined) return json.rawJSON(exact);
     if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} has no JSON form`);
     if (value === null && types.isDate(this[name])) throw new TypeError('an invalid Date has no JSON form');
-    if (typeof value === 'object' && types.isNativeError(value)) return { ...value, name: value.name, message: value.message };
+    if (typeof value === 'object' && Error.isError(value)) return { ...value, name: value.name, message: value.message };
     if (value !== null && typeof value === 'object') checkObject(value);
     return value;
   });
   if (text === undefined) throw new TypeError(`a value of type ${typeof document} has no JSON form`);
-  return marks ? text.replace(marked, '$1') : text;
+  return text;
 }
 
 /** Returns the bytes of a binary value. It avoids `instanceof`, which fails across Jest's contexts. @type {(value: unknown) => Uint8Array | undefined} */

@@ -3,7 +3,7 @@
 /** @import { Compare, EveryOptions, Item, Op } from './types.js' */
 import { segment } from './encoding.js';
 import { closedError, describe, hasCode } from './errors.js';
-import { derived, now, pause } from './time.js';
+import { firstOf, now, pause } from './time.js';
 
 /**
  * A schedule's key expires at this time, so its remaining time tells the member's clock. This process's clock is never
@@ -32,9 +32,8 @@ export async function every(
     throw new TypeError('the name of a queue must not be empty or have a slash');
   const stop = new AbortController();
   const abort = () => stop.abort();
-  const canceled = derived(signal);
+  const stopped = firstOf(stop.signal, signal);
   api.closers.add(abort);
-  canceled?.addEventListener('abort', abort);
   try {
     for (let accepted = false; !signal?.aborted;) {
       if (stop.signal.aborted) throw closedError();
@@ -51,11 +50,10 @@ export async function every(
           throw error;
         onError(error);
       }
-      await pause(Math.min(sleep, longestSleep), stop.signal);
+      await pause(Math.min(sleep, longestSleep), stopped);
     }
   } finally {
     api.closers.delete(abort);
-    canceled?.removeEventListener('abort', abort);
   }
 }
 

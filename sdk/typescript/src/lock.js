@@ -6,7 +6,7 @@ import { duration, parse, segment } from './encoding.js';
 import { abortedError, closedError, hasCode, TrivetError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { nonce } from './sessions.js';
-import { Bell, derived, now, tick } from './time.js';
+import { Bell, now, tick } from './time.js';
 import { longestCommit } from './transport.js';
 
 const shortestPart = 4000;
@@ -37,8 +37,7 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
     const aborted = () => signal && giveUp(abortedError(signal));
     api.closers.add(closed);
     held.signal.addEventListener('abort', () => api.closers.delete(closed));
-    const canceled = derived(signal);
-    canceled?.addEventListener('abort', aborted);
+    signal?.addEventListener('abort', aborted);
     try {
       if (signal?.aborted) throw abortedError(signal);
       const token = await claim.acquire(end, held.signal);
@@ -55,13 +54,13 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
         const wasHeld = await (freed = claim.free(token)) ?? !late;
         if (noticed || !wasHeld) throw noticed ?? lostError(name);
       };
-      return { name, token, signal: held.signal, release };
+      return { name, token, signal: held.signal, release, [Symbol.asyncDispose]: release };
     } catch (error) {
       giveUp(error);
       // The lock can expire before its grant arrives.
       if (!hasCode(held.signal.reason, 'guard_failed') || now() >= end) throw held.signal.reason;
     } finally {
-      canceled?.removeEventListener('abort', aborted);
+      signal?.removeEventListener('abort', aborted);
     }
   }
 }

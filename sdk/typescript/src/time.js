@@ -26,8 +26,8 @@ export function pause(ms, signal) {
   });
 }
 
-/** Returns a signal to listen to, since Node warns of more than ten listeners on one that calls share. Node 20.3 added `any`. @param {AbortSignal} [signal] */
-export const derived = (signal) => (signal instanceof AbortSignal && AbortSignal.any ? AbortSignal.any([signal]) : signal);
+/** Returns a signal that is aborted with the first of these. @param {(AbortSignal | undefined)[]} signals */
+export const firstOf = (...signals) => AbortSignal.any(signals.filter((signal) => signal !== undefined));
 
 /** Wakes the one loop that waits on it. */
 export class Bell {

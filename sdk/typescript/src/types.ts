@@ -1,3 +1,4 @@
+/// <reference lib="esnext.disposable" preserve="true" />
 // The package's types. The durations in results are milliseconds.
 import type { Trivet } from './client.js';
 import type { TrivetError } from './errors.js';
@@ -120,7 +121,7 @@ export interface RequestOptions extends WriteOptions {
   body?: unknown;
   /** How long the request asks the member to wait. It is added to the timeout. */
   wait?: Duration;
-  /** Sends the request without an identity, because repeating it is harmless. The default for GET and HEAD. */
+  /** Sends the request without an identity, because repeating it is harmless. It is implied for GET, HEAD and a queue's `receive`. */
   repeatable?: boolean;
 }
 
@@ -205,7 +206,7 @@ export interface OpResult extends Partial<Omit<RawItem, 'value'>> {
 }
 export interface TxnResult { succeeded: boolean; revision: number; results: OpResult[] }
 export interface Problem {
-  code: string; status?: number; title?: string; detail?: string; outcome?: 'not_applied' | 'unknown'; retryable?: boolean;
+  code: string; subcode?: string; status?: number; title?: string; detail?: string; outcome?: 'not_applied' | 'unknown'; retryable?: boolean;
   [field: string]: unknown;
 }
 
@@ -229,7 +230,8 @@ export interface LockOptions extends CallOptions {
   wait?: Duration;
   owner?: string;
 }
-export interface Lock {
+/** With `await using`, it is released at the end of the scope. */
+export interface Lock extends AsyncDisposable {
   readonly name: string;
   /** The fencing token, which is greater than that of every earlier holder. */
   readonly token: number;

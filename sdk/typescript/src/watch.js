@@ -5,7 +5,7 @@
 /** @typedef {{type: string, revision: number, items: RawItem[], events: RawEvent[], problem: Problem}} Frame */
 import { itemOf, keyOf, parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
-import { derived, now, pause, tick } from './time.js';
+import { firstOf, now, pause, tick } from './time.js';
 
 /** Members send progress every 3 s, and the API promises it every 10 s. */
 const silence = 10_000;
@@ -15,18 +15,11 @@ const silence = 10_000;
  * @type {<T>(api: Api, options: WatchOptions) => AsyncGenerator<Update<T>, void, undefined>}
  */
 export function watch(api, options) {
-  const stop = new AbortController(), abort = () => stop.abort(), signal = derived(options.signal);
-  const updates = (async function* () {
-    if (signal?.aborted) abort();
-    signal?.addEventListener('abort', abort);
-    try {
-      yield* /** @type {AsyncGenerator<Update<never>, void, undefined>} */ (follow(api, { ...options, signal: stop.signal }));
-    } finally {
-      signal?.removeEventListener('abort', abort);
-    }
-  })();
+  const stop = new AbortController();
+  /** @type {AsyncGenerator<Update<never>, void, undefined>} */
+  const updates = follow(api, { ...options, signal: firstOf(stop.signal, options.signal) });
   const end = updates.return.bind(updates);
-  updates.return = (/** @type {void} */ value) => { abort(); return end(value); };
+  updates.return = (/** @type {void} */ value) => { stop.abort(); return end(value); };
   return updates;
 }
 

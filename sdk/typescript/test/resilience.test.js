@@ -116,6 +116,13 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(trivet.lock(key, { tll: 5 }), /unknown field tll/);
   });
 
+  test('keeps large integers beside any text', async () => {
+    const key = randomUUID(), value = { é: '日本 12345678901234567890', n: [2n ** 64n, '😀', -(2n ** 53n), 2 ** 53 - 1], after: '語' };
+    await trivet.put(key, value);
+    assert.deepEqual(await trivet.update(key, (old) => old), value);
+    assert.deepEqual((await trivet.get(key)).value, value);
+  });
+
   test("never takes a clone's result, even on a retry", async (t) => {
     const key = randomUUID(), transport = new Transport(new Config({}));
     t.after(() => transport.close());

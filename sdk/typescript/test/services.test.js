@@ -14,7 +14,7 @@ import { promisify } from 'node:util';
 import { context, propagation, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { TracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace';
 import tracing from '../examples/tracing.cjs';
 import { Trivet, TrivetError } from '../src/index.js';
 import { startServer } from '../src/testing.js';
@@ -112,7 +112,7 @@ describe('a schedule', { timeout: 120_000 }, () => {
     assert.deepEqual([await running, errors], [undefined, ['unavailable']]);
     await assert.rejects(own(t, { token: 'wrong' }).every(queue, day), { code: 'unauthenticated' });
     await assert.rejects(client.every('q'.repeat(2000), day), TrivetError);
-    for (const period of [999, 1000.5, '2000', null]) await assert.rejects(client.every(queue, period), RangeError);
+    for (const period of [999, 1000.5, '999ms', null]) await assert.rejects(client.every(queue, period), RangeError);
     for (const name of ['', 'a/b', null]) await assert.rejects(client.every(name, day), TypeError);
   });
 });
@@ -234,7 +234,7 @@ describe('the hooks', { timeout: 120_000 }, () => {
     const exporter = new InMemorySpanExporter();
     const client = own(t, tracing);
     const key = randomUUID();
-    trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+    trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     t.after(() => {
       trace.disable();

@@ -13,6 +13,8 @@ export async function usage(trivet: Trivet): Promise<number> {
   }
   await trivet.work<{ n: number }>('q', (job) => job.done([{ op: 'add', key: 'n', delta: job.value.n }]));
   await trivet.put('a', 1, { guard: await trivet.lock('a') }).catch((error) => error instanceof TrivetError && error.outcome === 'unknown');
+  await using server = await startServer(), client = new Trivet(), lock = await trivet.lock('a'), watch = trivet.watch({ key: 'a' });
+  await client.put(server.endpoint, await watch.next(), { guard: lock });
   total += await trivet.withLock('a', async (lock) => lock.token);
   // @ts-expect-error A range to delete needs both bounds.
   await trivet.txn({ then: [{ op: 'delete', start: 'a' }] });
