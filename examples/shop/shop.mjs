@@ -36,7 +36,7 @@ async function admit(request) {
   const token = request.headers.authorization?.replace(/^Bearer /, '');
   if (!validID(token)) refuse('not_logged_in');
   const login = await trivet.touch(`logins/${token}`) ?? refuse('not_logged_in');
-  await trivet.add(`rate/${login.value.customer}`, 1, { max: Number(flags.limit), ttl: 60_000 }).catch(rename('out_of_bounds', 'rate_limited'));
+  await trivet.add(`rate/${login.value.customer}`, 1, { max: Number(flags.limit), ttl: '1m' }).catch(rename('out_of_bounds', 'rate_limited'));
   return login.value;
 }
 
@@ -56,7 +56,7 @@ const routes = {
     const [user] = (await trivet.queryPage('email', { equal: [email] })).items;
     if (!user) refuse('not_logged_in');
     const token = randomUUID();
-    await trivet.put(`logins/${token}`, { customer: user.key.slice('users/'.length), email: user.value.email }, { ttl: 30 * 60_000 });
+    await trivet.put(`logins/${token}`, { customer: user.key.slice('users/'.length), email: user.value.email }, { ttl: '30m' });
     return [201, { token }];
   },
 
@@ -118,7 +118,7 @@ server.listen(port, host, () => console.error(`listening on http://${host}:${ser
 const shutdown = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => shutdown.abort());
 const closed = new Promise((resolve) => shutdown.signal.addEventListener('abort', () => server.close(resolve)));
-await trivet.work('mail', sendMail, { signal: shutdown.signal, concurrency: 4, visibility: 5000, maxAttempts: 5 });
+await trivet.work('mail', sendMail, { signal: shutdown.signal, concurrency: 4, visibility: '5s', maxAttempts: 5 });
 await closed;
 await trivet.close();
 process.exit();
