@@ -275,6 +275,16 @@ class CachedSessionTest(BackendTest):
         self.assertEqual((self.cache.delete_many(names), self.stored()), (2, {}))
         self.open().delete("../\udcff" * 3)
 
+    def test_a_listed_session_can_be_read_and_changed(self) -> None:
+        cookie = self.login()
+        (name,) = self.cache.keys(f"{CACHE}*")
+        session = self.cache.get(name)
+        self.assertEqual((session, self.cache.get_many([name])), (self.open(cookie).load(), {name: session}))
+        self.assertGreater(self.cache.ttl(name), 0)
+        self.cache.set(name, {"user": "bob"})
+        self.assertEqual((self.open(cookie).get("user"), self.stored()), ("bob", {name: False}))
+        self.assertEqual(self.open(name.removeprefix(CACHE)).load(), {})
+
     def test_an_old_session_keeps_its_key_until_its_logout(self) -> None:
         cookie = "c" * 32
         self.store_old(CACHE + cookie)

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ._session_keys import hashed_name
+from ._session_keys import HASH_MARK, hashed_name
 
 _PAGE = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
 _FRAGMENT = "template.cache."  # begins the keys of the template tag
@@ -31,6 +31,15 @@ class Key:
         return [self.name, self.old_name] if self.old_name and self.reads_old_name else [self.name]
 
 
+class _ListedSession(str):
+    """The hashed key of a session, which is not hashed again. Text that is built from a cookie never has this type."""
+
+
+def as_listed(key: str) -> str:
+    """Returns a listed key in the form in which the cache's methods accept it."""
+    return _ListedSession(key) if (session := _SESSION.fullmatch(key)) and session[3].startswith(HASH_MARK) else key
+
+
 def key_for(key: object, name_of: Callable[[object], str]) -> Key:
     """Hashes only a session's ID, so that permissions, quotas and patterns for `KEY_PREFIX` still cover the session."""
     text = key if isinstance(key, str) else ""
@@ -38,7 +47,7 @@ def key_for(key: object, name_of: Callable[[object], str]) -> Key:
         return Key(name_of(key), is_page=text.startswith(_PAGE), is_rebuilt=text.startswith((_PAGE, _FRAGMENT)))
     engine, in_database, session_id = session.groups()
     return Key(
-        name_of(engine + hashed_name(session_id)),
+        name_of(key if isinstance(key, _ListedSession) else engine + hashed_name(session_id)),
         old_name=name_of(key),
         # Only a hashed name has a semicolon. If it were read as an old one, a listed key would work as a cookie.
         reads_old_name=not in_database and ";" not in session_id,

@@ -14,14 +14,14 @@ from .._values import key_of
 from ._clients import Operation, expiring, missing, read, unchanged
 
 SESSION_ID = re.compile("[0-9A-Za-z_-]{8,256}")
-_HASH_MARK = "sha256;"  # no ID contains a semicolon, so no listed name is a valid cookie
+HASH_MARK = "sha256;"  # no ID contains a semicolon, so no listed name is a valid cookie
 _AFTER_HASHES = "sha256<"
 _LISTED_AT_ONCE = 1000
 _MOVE_ATTEMPTS = 100
 
 
 def hashed_name(session_id: str) -> str:
-    return _HASH_MARK + hashlib.sha256(session_id.encode(errors="surrogatepass")).hexdigest()
+    return HASH_MARK + hashlib.sha256(session_id.encode(errors="surrogatepass")).hexdigest()
 
 
 def signed_data(document: object) -> str | None:
@@ -32,7 +32,7 @@ def signed_data(document: object) -> str | None:
 
 async def migrate(trivet: Calls, prefix: str) -> None:
     """Moves every session that has an old key. It is safe while the sessions are in use."""
-    for start, end in ((prefix, prefix + _HASH_MARK), (prefix + _AFTER_HASHES, prefix[:-1] + "0")):
+    for start, end in ((prefix, prefix + HASH_MARK), (prefix + _AFTER_HASHES, prefix[:-1] + "0")):
         for name in await _names(trivet, prefix, start, end):
             if SESSION_ID.fullmatch(name):
                 await _move(trivet, prefix + name, prefix + hashed_name(name))

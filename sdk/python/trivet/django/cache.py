@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from .._calls import Calls
 from .._errors import TrivetError, log
 from .._runtime import run
-from ._cache_keys import Key, key_for
+from ._cache_keys import Key, as_listed, key_for
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
 from ._clients import async_client, blocking_client, checked_prefix
 from ._entries import Entries, dumps
@@ -146,7 +146,8 @@ class TrivetCache(BaseCache):
         stored under a hash. Neither this method nor `delete_pattern` can find it by its name.
         """
         start = self._prefix + str(self.make_key("", version))
-        return [key.removeprefix(start) for page in self._matching(search, version, self.key_prefix) for key in page]
+        pages = self._matching(search, version, self.key_prefix)
+        return [as_listed(key.removeprefix(start)) for page in pages for key in page]
 
     def delete_pattern(
         self, pattern: str, version: int | None = None, prefix: str | None = None, *, itersize: int | None = None
