@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import django
 from django.conf import settings
+from django.contrib.sessions.backends.cache import SessionStore as CacheSessionStore
 from django.core.cache import cache
 
 import trivet
@@ -37,6 +38,15 @@ else:
     assert SessionStore(key)["cart"] == ["mug"]
     assert SessionStore().delete_all_of("7") == 1
     assert not SessionStore().exists(key), "the session has survived a logout everywhere"
+
+if action == "write":
+    cached = CacheSessionStore()
+    cached["cart"] = ["cup"]
+    cached.set_expiry(10 * YEAR)
+    cached.save()
+    cache.set("cached session", cached.session_key, 10 * YEAR.total_seconds())
+elif release not in ("0.7", "0.8", "0.9", "0.10"):  # their fixtures have no such session
+    assert CacheSessionStore(cache.get("cached session"))["cart"] == ["cup"]
 
 
 def deposit(_: list[object]) -> tuple[list[int], dict[str, int]]:
