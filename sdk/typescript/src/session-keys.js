@@ -9,16 +9,14 @@ import { describe, hasCode } from './errors.js';
 import { warn } from './options.js';
 import { expiryAfter } from './store-key.js';
 import { now } from './time.js';
+import { WriteOrder } from './write-order.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
 /** The index has this in place of an owner that was not recorded. No hash equals it. */
 const unrecorded = '?';
-/**
- * For each client and each key that is being written, a promise that resolves when all those writes have ended.
- * @type {WeakMap<Trivet, Map<string, Promise<unknown>>>}
- */
-const pendingWritesOf = new WeakMap();
+/** @type {WeakMap<Trivet, WriteOrder>} */
+const writesOf = new WeakMap();
 
 /**
  * The keys of one session store. They contain session IDs, which are no logins: express-session accepts only a cookie
@@ -30,7 +28,7 @@ const pendingWritesOf = new WeakMap();
 export class SessionKeys {
   #trivet;
   #prefix;
-  #pendingWrites;
+  #writes;
 
   /**
    * @param {Trivet} trivet
@@ -39,8 +37,8 @@ export class SessionKeys {
   constructor(trivet, prefix) {
     this.#trivet = trivet;
     this.#prefix = prefix;
-    this.#pendingWrites = pendingWritesOf.get(trivet) ?? new Map();
-    pendingWritesOf.set(trivet, this.#pendingWrites);
+    this.#writes = writesOf.get(trivet) ?? new WriteOrder();
+    writesOf.set(trivet, this.#writes);
   }
 
   /**
@@ -52,20 +50,16 @@ export class SessionKeys {
   }
 
   /**
-   * Calls `write` once the earlier writes of the key have ended, because concurrent requests can overtake each other.
-   * The wait counts toward the client's timeout. `put`, `renew` and `delete` may be called only within `write`.
-   * @type {<T>(key: string, write: (turn: Turn) => Promise<T>) => Promise<T>}
+   * Adds a write to the client's `WriteOrder`. The wait for its turn counts toward the client's timeout.
+   * `put`, `renew` and `delete` may be called only within `write`.
+   * @type {(key: string, write: (turn: Turn) => Promise<boolean>, rank?: number) => Promise<boolean>}
    */
-  inOrder(key, write) {
+  inOrder(key, write, rank) {
     const api = this.#api;
-    const earlier = this.#pendingWrites.get(key);
+    const earlier = this.#writes.pending(key);
     const turn = earlier && api ? { deadline: now() + api.transport.config.timeout } : {};
-    const written = earlier ? earlier.then(() => write(turn)) : write(turn);
+    const written = this.#writes.add(key, () => write(turn), rank);
     if (earlier) api?.finish(written);
-    const ended = Promise.allSettled([written]).then(() => {
-      if (this.#pendingWrites.get(key) === ended) this.#pendingWrites.delete(key);
-    });
-    this.#pendingWrites.set(key, ended);
     return written;
   }
 
@@ -74,7 +68,7 @@ export class SessionKeys {
    * @param {string} key
    */
   async get(key) {
-    await this.#pendingWrites.get(key);
+    await this.#writes.pending(key);
     return this.current(key, {});
   }
 
@@ -141,7 +135,7 @@ export class SessionKeys {
       warn(`destroyAllOf reads every session, because it cannot create the index ${index}`, describe(error));
       return yield* this.pages();
     }
-    await Promise.all(this.#pendingWrites.values());
+    await this.#writes.allPending();
     let after;
     do {
       // One query is in key order, so it misses no session whose owner is recorded between two pages.
@@ -157,7 +151,7 @@ export class SessionKeys {
    * @returns {AsyncGenerator<Documents, void, undefined>}
    */
   async *pages() {
-    await Promise.all(this.#pendingWrites.values());
+    await this.#writes.allPending();
     const end = `${this.#prefix}\u{10ffff}`;
     let start = this.#prefix;
     let limit = pageSize;

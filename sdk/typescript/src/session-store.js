@@ -1,5 +1,6 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
+/** @import { Turn } from './session-keys.js' */
 /** @import { Duration, OpResult } from './types.js' */
 /** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
 /** @typedef {{cookie?: Cookie | undefined}} Data */
@@ -23,6 +24,8 @@ const maxTtlMs = 3650 * dayMs;
 const slack = 1 / 20;
 /** The recorded owner of a session that has no user. It is text, which a strict index of owners requires. */
 const anonymous = '';
+/** A save replaces the saves and renewals that wait before it, and a renewal replaces only renewals. */
+const ranks = { renewal: 1, save: 2 };
 
 /**
  * A store for express-session. A session ends with its cookie or its logout, and a request that is still running
@@ -167,11 +170,16 @@ export class SessionStore extends EventEmitter {
       data: JSON.stringify(data),
       full_id: key === this.#prefix + id ? undefined : JSON.stringify(id),
     };
-    await this.#keys.inOrder(key, async (turn) => {
-      if (ttl > 0) await this.#keys.put(key, document, { ttl, mustExist: this.#stored.get(data)?.id === id }, turn);
+    const isStored = () => this.#stored.get(data)?.id === id;
+    /** @param {Turn} turn */
+    const save = async (turn) => {
+      if (ttl > 0) await this.#keys.put(key, document, { ttl, mustExist: isStored() }, turn);
       else await this.#keys.delete(key, turn);
       this.#stored.set(data, { id, end: Date.now() + ttl });
-    });
+      return true;
+    };
+    // Later writes depend on one that creates or deletes the session, so none may replace it.
+    await this.#keys.inOrder(key, save, ttl > 0 && isStored() ? ranks.save : undefined);
   }
 
   /** @type {(id: string, data: Data) => Promise<void>} */
@@ -179,18 +187,21 @@ export class SessionStore extends EventEmitter {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
     if (ttl <= 0) return void (await this.#delete(key));
-    await this.#keys.inOrder(key, async (turn) => {
+    /** @param {Turn} turn */
+    const renew = async (turn) => {
       const stored = this.#stored.get(data);
       const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
-      if (Math.abs(gain) <= ttl * slack) return;
+      if (Math.abs(gain) <= ttl * slack) return false;
       await Promise.resolve(); // express-session sends the headers right after this call
-      if (gain > 0 && keepsOldCookie(id, data)) return;
+      if (gain > 0 && keepsOldCookie(id, data)) return false;
       let item = (stored?.id === id && stored.item) || (await this.#keys.current(key, turn));
       while (item && !(await this.#keys.renew(key, ttl, item, turn))) {
         item = await this.#keys.current(key, turn);
-        if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) return; // another request has renewed it
+        if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) break; // another request has renewed it
       }
-    });
+      return true;
+    };
+    await this.#keys.inOrder(key, renew, ranks.renewal);
   }
 
   /** Reports whether the session existed. @param {string} key */

@@ -165,6 +165,37 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual([await store.get('a'), await store.get('b')], [ann, null]);
   });
 
+  test('needs few requests for many concurrent saves and renewals of a session', async (t) => {
+    for (const methods of [['set'], ['touch'], ['set', 'touch']]) {
+      const { store, prefix, calls } = open(t);
+      await store.set('a', { cookie: { originalMaxAge: 60_000 } });
+      const loaded = await Promise.all(Array.from({ length: 30 }, () => store.get('a')));
+      const change = (data, n) => Object.assign(data, { n, cookie: { originalMaxAge: 2 ** (n % 5) * 3_600_000 } });
+      calls.length = 0;
+      await Promise.all(loaded.map((data, n) => store[methods[n % methods.length]]('a', change(data, n))));
+      assert.ok(calls.length <= 5, `${methods} took ${calls.length} calls`);
+      const { remaining } = await trivet.get(`${prefix}a`);
+      const last = loaded.findLastIndex((_, n) => methods[n % methods.length] === 'set');
+      assert.deepEqual([(await store.get('a')).n ?? -1, Math.round(remaining / 3_600_000)], [last, 16]);
+    }
+  });
+
+  test('skips no waiting write for a later one that is refused or does nothing', async (t) => {
+    const { store, prefix } = open(t);
+    await store.set('a', { cookie: { originalMaxAge: 60_000 } });
+    const loaded = await Promise.all(Array.from({ length: 5 }, () => store.get('a')));
+    const results = await Promise.allSettled([
+      store.set('a', Object.assign(loaded[0], { n: 0 })),
+      store.set('a', Object.assign(loaded[1], { n: 1 })),
+      store.set('a', Object.assign(loaded[2], { n: 'x'.repeat(2 ** 21) })),
+      store.touch('a', Object.assign(loaded[3], { cookie: { originalMaxAge: 3_600_000 } })),
+      store.touch('a', loaded[4]),
+    ]);
+    const codes = results.map(({ reason }) => reason?.code);
+    assert.deepEqual(codes, [undefined, undefined, 'too_large', undefined, undefined]);
+    assert.deepEqual([(await store.get('a')).n, (await trivet.get(`${prefix}a`)).remaining > 60_000], [1, true]);
+  });
+
   test('counts the wait for an earlier write toward the timeout', async (t) => {
     const { store } = open(t);
     const first = store.set('a', { ...ann });
