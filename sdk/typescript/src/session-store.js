@@ -320,15 +320,15 @@ function isId(value) {
 }
 
 /**
- * Passes a result to the callback, if there is one; the returned promise then never rejects. The callback runs outside
- * the promise, so that an exception in it is not taken for a failure of the store.
- * @type {<R>(result: Promise<unknown>, callback?: (error: unknown, value: never) => void) => Promise<R>}
+ * Passes a result to the callback, or else returns it. It never does both, because `util.promisify` would then warn.
+ * The callback runs outside the promise, so that an exception in it is not taken for a failure of the store.
+ * @type {(result: Promise<unknown>, callback?: (error: unknown, value: never) => void) => Result}
  */
 function respond(result, callback) {
-  if (!callback) return /** @type {never} */ (warnOnFailure('a call of the session store has failed', result));
-  const delivered = result.then(
+  if (!callback) return warnOnFailure('a call of the session store has failed', result);
+  result.then(
     (value) => process.nextTick(callback, null, value),
     (error) => process.nextTick(callback, error),
   );
-  return /** @type {never} */ (delivered);
+  return undefined;
 }

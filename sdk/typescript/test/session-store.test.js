@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { after, describe, test } from 'node:test';
+import { promisify } from 'node:util';
 import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet, TrivetError } from '../src/index.js';
 import { digest } from '../src/store-key.js';
@@ -194,6 +195,13 @@ describe('the session store', { timeout: 120_000 }, () => {
     const codes = results.map(({ reason }) => reason?.code);
     assert.deepEqual(codes, [undefined, undefined, 'too_large', undefined, undefined]);
     assert.deepEqual([(await store.get('a')).n, (await trivet.get(`${prefix}a`)).remaining > 60_000], [1, true]);
+  });
+
+  test('can be promisified without a warning', async (t) => {
+    const { store } = open(t);
+    const warning = t.mock.method(process, 'emitWarning').mock;
+    await promisify(store.set).call(store, 'a', { ...ann });
+    assert.deepEqual([await promisify(store.get).call(store, 'a'), warning.callCount()], [ann, 0]);
   });
 
   test('counts the wait for an earlier write toward the timeout', async (t) => {
