@@ -44,9 +44,9 @@ if action == "write":
     cached["cart"] = ["cup"]
     cached.set_expiry(10 * YEAR)
     cached.save()
-    cache.set("cached session", cached.session_key, 10 * YEAR.total_seconds())
+    cache.set("cached-session", cached.session_key, 10 * YEAR.total_seconds())
 elif release not in ("0.7", "0.8", "0.9", "0.10"):  # their fixtures have no such session
-    assert CacheSessionStore(cache.get("cached session"))["cart"] == ["cup"]
+    assert CacheSessionStore(cache.get("cached-session"))["cart"] == ["cup"]
 
 
 def deposit(_: list[object]) -> tuple[list[int], dict[str, int]]:
