@@ -10,7 +10,7 @@ import { hasCode } from './errors.js';
  * result. They get their own turns if it is refused, or resolves to false.
  */
 export class WriteOrder {
-  /** Has only keys that are being written. @type {Map<string, {calls: Call[], ended: Promise<void> | undefined}>} */
+  /** Has only keys that are being written. @type {Map<string, {calls: Call[], ended: Promise<void>}>} */
   #queues = new Map();
 
   /** Resolves when the key's writes so far have ended, and is undefined if there are none. @param {string} key */
@@ -38,8 +38,8 @@ export class WriteOrder {
     while (calls.length > 0) {
       const next = nextIndex(calls);
       const result = /** @type {Call} */ (calls[next]).write();
-      // No earlier write may follow one that has timed out, because that one may have been applied.
-      const replaces = await result.catch((error) => hasCode(error, 'unavailable', 'closed'));
+      // No earlier write may follow one that may have been applied, and none has time left after a timeout.
+      const replaces = await result.catch((error) => error?.outcome === 'unknown' || hasCode(error, 'unavailable'));
       for (const call of replaces ? calls.splice(0, next + 1) : calls.splice(next, 1)) call.resolve(result);
     }
     this.#queues.delete(key);

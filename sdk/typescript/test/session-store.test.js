@@ -197,6 +197,23 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual([(await store.get('a')).n, (await trivet.get(`${prefix}a`)).remaining > 60_000], [1, true]);
   });
 
+  test('sends no older save after one that may have been applied', async (t) => {
+    for (const code of ['unavailable', 'quota_exceeded']) {
+      const { store } = open(t);
+      await store.set('a', { ...ann });
+      const loaded = await Promise.all([0, 1, 2].map(() => store.get('a')));
+      const saves = loaded.map((data, n) => store.set('a', Object.assign(data, { n })));
+      const { send } = Transport.prototype;
+      const lost = t.mock.method(Transport.prototype, 'send', async function (call) {
+        await send.call(this, call);
+        throw new TrivetError({ code, outcome: 'unknown' });
+      }).mock;
+      await Promise.allSettled(saves);
+      lost.restore();
+      assert.equal((await store.get('a')).n, 2, code);
+    }
+  });
+
   test('can be promisified without a warning', async (t) => {
     const { store } = open(t);
     const warning = t.mock.method(process, 'emitWarning').mock;
