@@ -22,7 +22,7 @@ import (
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
-const Level = 12
+const Level = 13
 
 // MinLevel is the highest feature level of the previous release. Peers must support it, and this version serves
 // requests only from it on. Every leader raises the state to it with its term-start entry. Only the state machine
@@ -145,6 +145,9 @@ const (
 	levelChecks = 12
 	// levelKeptValues charges work for a value that a put or a touch keeps.
 	levelKeptValues = 12
+
+	// levelRealTime is the first level at which the TTL of a key can also end in real time.
+	levelRealTime = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -165,8 +168,10 @@ func formatOf(level uint64) uint32 {
 		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 	case level < levelEviction:
 		return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
+	case level < levelRealTime:
+		return 9 // 9 added evictable keys
 	}
-	return 9 // 9 added evictable keys
+	return 10 // 10 added the real-time deadlines of TTLs
 }
 
 // Level returns the state's feature level. It does not wait for an entry that is being applied.
