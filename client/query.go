@@ -111,7 +111,7 @@ func (c *Client) queryPage(ctx context.Context, index string, q Query, p *params
 }
 
 // queryBatched sends a query with those of other callers. It returns no page and no error if the query must be sent
-// alone: its result was too large or invalid, or the member rejected it, perhaps only because it was in a batch.
+// alone: its result was too large or invalid.
 func (c *Client) queryBatched(ctx context.Context, index string, body []byte, p *params) (*listPage, error) {
 	a := c.newCall(queryCall, false)
 	a.key = index
@@ -122,7 +122,7 @@ func (c *Client) queryBatched(ctx context.Context, index string, body []byte, p 
 	fresh.lists, fresh.queries = true, true
 	a.wire = protoout.Message(a.wire[:0], batchOpQuery, &trivetpb.Query{Index: index, Json: body})
 	if e := c.readBatcher(fresh).do(ctx, a); e != nil {
-		if errors.Is(e, ErrBadRequest) || errors.Is(e, h1.ErrTooLarge) {
+		if errors.Is(e, h1.ErrTooLarge) {
 			return nil, nil
 		}
 		return nil, e
