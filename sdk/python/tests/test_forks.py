@@ -42,6 +42,17 @@ asyncio.run(main())
         for program in (blocking, in_task):
             self.assertEqual(self.output(program), ["child 7", "1"])
 
+    def test_a_child_that_leaves_the_block_does_not_release_a_lock_of_the_cache(self):
+        program = """
+from django.conf import settings
+from django.core.cache import cache
+settings.configure(CACHES={"default": {"BACKEND": "trivet.django.cache.TrivetCache"}})
+with cache.lock(name, timeout=60) as lock:
+    fork()
+    print(lock.owned())
+"""
+        self.assertEqual(self.output(program), ["child 7", "True"])
+
     def test_a_child_stops_the_renewals_that_it_inherits(self):
         program = """
 with client.lock(name, ttl=3) as lock:

@@ -2,6 +2,7 @@
 
 import json
 import math
+import os
 import secrets
 import threading
 import time
@@ -90,10 +91,12 @@ class CacheLock:
     def __enter__(self) -> "CacheLock":
         if not self.acquire():
             raise LockError("the lock is held, and was not released in time")
+        self._holder.pid = os.getpid()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.release()
+        if self._holder.pid == os.getpid():  # a forked child leaves the block too, but does not hold the lock
+            self.release()
 
     def _token(self) -> str | None:
         return getattr(self._holder, "token", None)
