@@ -125,13 +125,16 @@ and add --replace to change its permissions.`,
 				return cli.Failf(cli.ExitUsage, "--all: %q is not one of %s", name, strings.Join(unlimited, ", "))
 			}
 		}
+		// The longest prefix decides, so a permission to read can be an exception to one to write.
+		grantsAny := func(flag string) bool { return flags.Changed(flag) || slices.Contains(*all, flag) }
+		mayRestrict := map[string]bool{"none": true, "read": grantsAny("write"), "read-pool": grantsAny("pool"), "read-one-pool": grantsAny("pool")}
 		for _, g := range grants {
 			if slices.Contains(*all, g.flag) {
 				g.prefixes = append(g.prefixes, "")
 			}
 			for _, prefix := range g.prefixes {
 				// An exception that matches nothing would leave the keys open. Any other such rule only grants less.
-				if g.flag == "none" && (strings.Contains(prefix, "*") || strings.Contains(prefix, "/,")) {
+				if mayRestrict[g.flag] && (strings.Contains(prefix, "*") || strings.Contains(prefix, "/,")) {
 					return cli.Failf(cli.ExitUsage, "--%s %q is one prefix, not a pattern or a list: give a plain prefix, and repeat the flag for several", g.flag, prefix)
 				} else if strings.Contains(prefix, ",") {
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix with a comma; repeat the flag for several\n", g.flag, prefix)
