@@ -2,14 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"trivet/cmd/internal/repeatedflag"
 	"trivet/cmd/trivet/internal/admincmd"
@@ -97,7 +98,7 @@ This binary is both the server and the client. To get started:
 		},
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		if strings.Contains(err.Error(), "unknown shorthand flag") {
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && unknown.GetSpecifiedShortnames() != "" {
 			return fmt.Errorf(`%w; put "--" before an argument that starts with "-"`, err)
 		}
 		return err
