@@ -87,6 +87,23 @@ class JobTest(OutcomeTest):
                 attempt = self.next_attempt(block, ordered=True, visibility=visibility, max_attempts=1)
                 self.assertEqual(attempt, expected, share)
 
+    def test_keeps_its_attempt_if_a_slow_cluster_leaves_too_little_time_for_its_second_renewal(self) -> None:
+        async def extend(_: Job, timeout: float) -> None:
+            nonlocal skipped
+            first = skipped == slow
+            skipped += slow if first else timeout
+            await asyncio.sleep(0)
+            if not first:
+                raise TrivetError({"code": "unavailable"})
+
+        visibility = 30
+        skipped = slow = 0.7 * visibility  # the receive was slow too
+        with (
+            mock.patch("trivet._renewal.monotonic", lambda: time.monotonic() + skipped),
+            mock.patch.object(AsyncJob, "_extend", extend),
+        ):
+            self.assertEqual(self.next_attempt(self.swallow, ordered=True, visibility=visibility, max_attempts=1), 1)
+
     def test_is_acknowledged_after_its_cancellation_by_done(self) -> None:
         async def finish(job: AsyncJob) -> None:
             await self.swallow(job)

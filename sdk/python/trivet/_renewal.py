@@ -30,9 +30,8 @@ async def keep_alive(
         await renew(timeout)
         since = sent
 
-    async def run() -> None:
+    async def run(outage: bool) -> None:
         RENEWING.set(True)
-        outage = False
         try:
             while not await runtime.wait(stop, since + ttl / 3 - monotonic()) and os.getpid() == pid:
                 left = since + ttl * 0.9 - monotonic()
@@ -53,5 +52,6 @@ async def keep_alive(
 
     if monotonic() - since > ttl / 3:
         await once(ttl * 0.9)
-    runtime.spawn(run)
+    slow = monotonic() - since > ttl / 2  # a slow first renewal can leave too little time for the next one
+    runtime.spawn(lambda: run(slow))
     return lambda: monotonic() - since >= ttl

@@ -26,7 +26,9 @@ export async function keepAlive({ ttl, since, renew, stop, lost, overdue }) {
   };
   if (now() - since > ttl / 3) await once(ttl * 0.9);
   void (async () => {
-    let outage;
+    // A slow first renewal can leave too little time for the next one.
+    /** @type {unknown} */
+    let outage = now() - since > ttl / 2 ? new Error('the cluster responded slowly') : undefined;
     while (await pause(since + ttl / 3 - now(), stop)) {
       const left = since + ttl * 0.9 - now();
       if (left <= 0) overdue(outage);

@@ -60,6 +60,26 @@ describe('a job', { timeout: 120_000 }, () => {
     assert.equal(await nextAttempt(blockFor(0), options), 1);
   });
 
+  test('keeps its attempt if a slow cluster leaves too little time for its second renewal', async (t) => {
+    const visibility = 30_000;
+    const clock = performance.now.bind(performance);
+    let skipped = 0;
+    t.mock.method(performance, 'now', () => clock() + skipped);
+    const { send } = Transport.prototype;
+    let slowResponses = 2; // those of the receive and of the first renewal
+    t.mock.method(Transport.prototype, 'send', async function (call) {
+      if (slowResponses > 0 && /\/(receive|extend)/.test(call.path)) {
+        slowResponses--;
+        return send.call(this, call).finally(() => (skipped += 0.7 * visibility));
+      }
+      if (!call.path.endsWith('/extend')) return send.call(this, call);
+      skipped += Math.max(call.deadline - performance.now(), 0);
+      await setImmediate();
+      throw new TrivetError({ code: 'unavailable' });
+    });
+    assert.equal(await nextAttempt(returnWhenCanceled, { ordered: true, visibility, maxAttempts: 1 }), 1);
+  });
+
   test('is acknowledged after its cancellation by done, even if that is not awaited', async () => {
     for (const finish of [(job) => job.done(), (job) => void job.done()])
       assert.equal(
