@@ -9,6 +9,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
+	"trivet/store"
 )
 
 const testDeadline, testDeadlineMS = "2030-01-01T00:00:00Z", 1_893_456_000_000
@@ -31,7 +32,7 @@ func newBacklogServer(t *testing.T) dataServer {
 	d.expect("PUT /v1/indexes/backlog", `{"prefix":"backlog/","fields":[{"field":"/a","type":"text"}]}`, 202, "ready")
 	d.node.unixMS = testDeadlineMS - 2
 	d.node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
-		return raftnode.Proof{Consistency: o.Consistency, Proven: true, UnixMS: d.node.unixMS}, nil
+		return raftnode.Proof{Consistency: o.Consistency, Proven: true, Time: store.WallTime{MajorityMS: d.node.unixMS}}, nil
 	}
 	d.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		results, err := d.node.apply(commands, nil)
@@ -102,7 +103,7 @@ func TestAReadWaitsOnlyForDeletionOfExpiredKeysThatAffectItsResult(t *testing.T)
 	d.expect(query, `{"equal":["page"],"limit":3}`, 200, "page/c0")
 	d.expect(query, `{"equal":["offset"],"offset":2,"limit":1}`, 200, "offset/c0")
 	d.expect(query, `{"equal":["count"],"count":true,"limit":0}`, 200, `"count":302`)
-	require.True(t, d.node.data.MayBeOverdue(testDeadlineMS-1), "the backlog has lasted")
+	require.True(t, d.node.data.MayBeOverdue(store.WallTime{MajorityMS: testDeadlineMS - 1}), "the backlog has lasted")
 	d.expect(query+"?timeout=1m", `{"count":true,"limit":0}`, 200, `"count":1208`)
 }
 

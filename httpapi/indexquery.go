@@ -74,12 +74,12 @@ func runQuery(c *call, v *store.View, index string, q request.IndexQuery, write 
 func withoutOverdue(c *call, index *trivetpb.IndexSpec, q request.IndexQuery) (v *store.View, _ *trivetpb.Problem) {
 	prefix := gate.Reading(store.PrefixRange(index.Prefix))
 	var err error
-	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
-		keys := c.srv.node.Store().Overdue(unixMS, prefix) // list the overdue keys before opening the view, so that the list includes all of those in the view
+	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(now store.WallTime) []string {
+		keys := c.srv.node.Store().Overdue(now, prefix) // list the overdue keys before opening the view, so that the list includes all of those in the view
 		if v, err = c.openView(0); err != nil || len(keys) == 0 {
 			return nil
 		}
-		if matches, ok := v.OverdueMatches(unixMS, index.Name, q.IndexQuery, q.Count); ok {
+		if matches, ok := v.OverdueMatches(now, index.Name, q.IndexQuery, q.Count); ok {
 			keys = matches
 		}
 		if len(keys) > 0 {

@@ -171,7 +171,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	put.Value = body.bytes
-	expires, ttlMS := mayExpire(put), put.TtlMs
+	expires, ttlMS := mayExpire(put), fullTTL(put)
 	result, p := c.stampAndPropose(&m.command)
 	// Neither Node.Propose nor its result retains the command.
 	m.release()

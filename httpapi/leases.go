@@ -72,7 +72,7 @@ func (s *Server) getLease(c *call) *trivetpb.Problem {
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	info, ok := s.node.Store().Lease(id)
+	info, ok := s.gate.Lease(id)
 	keys, more, still := s.node.Store().LeaseKeys(id, limit)
 	if !ok || !still {
 		return &trivetpb.Problem{Code: trivetpb.Code_LEASE_NOT_FOUND}
@@ -101,6 +101,10 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 		return p
 	}
 	leases, more := s.node.Store().Leases(after, limit)
+	now := s.gate.NowMS()
+	for i := range leases {
+		leases[i].LimitRemaining(now)
+	}
 	doc := c.newDocument(media.JSON)
 	doc.Leases(c.revision, leases, more)
 	doc.end()

@@ -215,9 +215,10 @@ func (n *soloNode) stop() {
 	close(n.done)
 }
 
-func (n *soloNode) Lagging() bool       { return n.lagging.Load() }
-func (n *soloNode) Impaired() bool      { return n.impaired.Load() }
-func (n *soloNode) ReachesLeader() bool { return !n.leaderless.Load() }
+func (n *soloNode) Lagging() bool          { return n.lagging.Load() }
+func (*soloNode) WallTime() store.WallTime { return store.WallTime{} }
+func (n *soloNode) Impaired() bool         { return n.impaired.Load() }
+func (n *soloNode) ReachesLeader() bool    { return !n.leaderless.Load() }
 
 // These methods have nothing to do without other members or an earlier cluster.
 

@@ -46,6 +46,10 @@ func (c *call) leaseRemainingMS(id uint64) uint64 {
 		return 0
 	case lease.ExpiresAtMS != 0:
 		return uint64(max(int64(lease.ExpiresAtMS)-time.Now().UnixMilli(), 1))
+	case lease.DeadlineMS != 0 && c.proof.Time.MajorityMS != 0: // a linearizable read already has the time
+		lease.LimitRemaining(c.proof.Time.MajorityMS)
+	case lease.DeadlineMS != 0:
+		lease.LimitRemaining(c.srv.gate.NowMS())
 	}
 	return max(lease.RemainingMS, 1)
 }
@@ -68,6 +72,14 @@ func mayExpire(put *trivetpb.PutOp) bool {
 	return put.GetLease()|put.GetTtlMs()|put.GetExpiresAtMs() != 0 || put.GetKeepLease()
 }
 
+// fullTTL returns the TTL that a put starts, or 0 if it starts none or expires_at may shorten it.
+func fullTTL(put *trivetpb.PutOp) uint64 {
+	if put.ExpiresAtMs != 0 {
+		return 0
+	}
+	return put.TtlMs
+}
+
 // resultRemainingMS returns the time left for the key of a successful operation, or 0.
 func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 	switch op := op.GetOp().(type) {
@@ -81,7 +93,7 @@ func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 		return c.keyRemainingMS(op.Patch.Key, 0)
 	case *trivetpb.Op_Put:
 		if mayExpire(op.Put) {
-			return c.keyRemainingMS(op.Put.Key, op.Put.TtlMs)
+			return c.keyRemainingMS(op.Put.Key, fullTTL(op.Put))
 		}
 	}
 	return 0

@@ -23,7 +23,7 @@ import (
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
 func streamRange(c *call, v *store.View, rq *request.Range) {
-	opened := time.Now()
+	opened, openedMS := time.Now(), c.srv.gate.NowMS()
 	c.header()
 	c.setNumber("Trivet-Items", rq.Lines(v))
 	c.set("Content-Type", media.NDJSON)
@@ -46,7 +46,7 @@ func streamRange(c *call, v *store.View, rq *request.Range) {
 				return false
 			}
 			if rq.Expiry && it.Lease != 0 {
-				doc.Buf.B = encode.InsertExpiry(doc.Buf.B, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
+				doc.Buf.B = encode.InsertExpiry(doc.Buf.B, v.ExpiresAtMS(it.Lease, openedMS), v.RenewableTTLMS(it.Lease), v.DeadlineMS(it.Lease))
 			}
 		} else {
 			doc.Buf.B = encode.AppendPrefix(doc.Buf.B, prefix)

@@ -82,15 +82,23 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 		ms = due - min(due, lead.Now())
 	}
 	if date, ok := n.store.NextDate(); ok {
-		ms = min(ms, date-min(date, n.unixMS()), minTickMS) // recheck often, because wall clocks can jump
+		now := n.WallTime()
+		if now.MajorityMS != 0 && n.store.HasProvisional() {
+			return 0
+		}
+		ms = min(ms, date-min(date, now.MajorityMS), minTickMS) // recheck often, because wall clocks can jump
 	}
 	return ms
 }
 
-// unixMS returns the wall-clock time that a majority of voters has reached, which decides expires_at and
-// run_at. It returns 0 if that time is unknown.
-func (n *Node) unixMS() uint64 {
-	return min(n.clocks.Majority(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock()), store.MaxUnixMS)
+// WallTime returns what this member knows of the voters' wall clocks. The leader's decides expires_at, run_at
+// and the real-time deadlines of TTLs. LatestMS is 0 below store.LevelRealTime, whose entries cannot carry it.
+func (n *Node) WallTime() store.WallTime {
+	majority, latest := n.clocks.Read(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock())
+	if n.store.Level() < store.LevelRealTime {
+		latest = 0
+	}
+	return store.WallTime{MajorityMS: min(majority, store.MaxUnixMS), LatestMS: min(latest, store.MaxUnixMS)}
 }
 
 func (n *Node) wallClock() time.Time {

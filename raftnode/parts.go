@@ -59,7 +59,7 @@ func (m member) LeaderID() string                  { return m.n.leaderID() }
 func (m member) Configuration() raft.Configuration { return m.n.configuration() }
 func (m member) Leading() *groupcommit.Leadership  { return m.n.proposer.Leading() }
 func (m member) AppliedIndex() uint64              { return m.n.store.Index() }
-func (m member) UnixMS() uint64                    { return m.n.unixMS() }
+func (m member) WallTime() store.WallTime          { return m.n.WallTime() }
 func (m member) Resources() *trivetpb.Resources    { return m.n.resources() }
 
 func (m member) Spawn(f func()) bool      { return m.n.spawn(f) }

@@ -58,9 +58,9 @@ type Proof struct {
 	Staleness time.Duration
 	// Proven is false if no confirmation has succeeded since the member started.
 	Proven bool
-	// UnixMS is the cluster's time during a Linearizable read, or 0 if unknown. Keys that expire by then
+	// Time is the cluster's time during a Linearizable read, and may be unknown. Keys that expire by then
 	// may still be in the store: see Store.Overdue.
-	UnixMS uint64
+	Time store.WallTime
 }
 
 // AwaitRead blocks until the local state is as fresh as requested. The error is a *trivetpb.Problem: NO_LEADER
@@ -147,7 +147,7 @@ func (n *Node) confirmRead(ctx context.Context) (Proof, error) {
 	if err != nil {
 		return Proof{}, err
 	}
-	return Proof{Consistency: Linearizable, AsOf: ri.Asked, Proven: true, UnixMS: ri.UnixMS}, nil
+	return Proof{Consistency: Linearizable, AsOf: ri.Asked, Proven: true, Time: ri.Time}, nil
 }
 
 // FollowClosely permanently reduces the lag of Stale reads on a follower. By default, a follower without

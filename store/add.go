@@ -8,7 +8,7 @@ import (
 )
 
 // add adds op.Delta to the decimal number stored at a key. A missing key counts as 0. An existing key keeps its
-// lease.
+// lease. From LevelRealTime, one without a lease gets op's TTL, as a new key does.
 func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
 	c := a.table.Find(key)
@@ -30,11 +30,11 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	if p != nil {
 		return p
 	}
-	lease := leaseOf(old)
-	if !old.Live() && op.TtlMs != 0 {
-		lease = a.grantTTL(op.TtlMs, false)
+	id := leaseOf(old)
+	if op.TtlMs != 0 && (!old.Live() || id == 0 && a.settings.Level >= LevelRealTime) {
+		id = a.grantKeyTTL(key, lease{ttlMS: op.TtlMs})
 	}
-	a.write(key, c, strconv.AppendInt(nil, sum, 10), lease)
+	a.write(key, c, strconv.AppendInt(nil, sum, 10), id)
 	out := a.memory.adds.next(a.left)
 	out.add.Value = sum
 	out.oneof.Add = &out.add

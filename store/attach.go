@@ -14,6 +14,10 @@ import (
 // expires_at, or 0.
 func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Problem) {
 	switch {
+	case op.ExpiresAtMs != 0 && op.TtlMs != 0:
+		l := lease{ttlMS: op.TtlMs}
+		a.startRealTime(&l, op.ExpiresAtMs)
+		return a.grantPerKeyLease(l), nil
 	case op.ExpiresAtMs != 0:
 		return a.grantUntil(op.ExpiresAtMs, false), nil
 	case op.TtlMs != 0:
@@ -23,7 +27,11 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 				return 0, p
 			}
 		}
-		return a.grantPerKeyLease(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key), urgent: access.FollowedPool(op.Key) != nil}), nil
+		l := lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key), urgent: access.FollowedPool(op.Key) != nil}
+		if op.TtlPauses {
+			return a.grantPerKeyLease(l), nil
+		}
+		return a.grantKeyTTL(key, l), nil
 	case op.Lease != 0:
 		l, p := a.findLease(op.Lease)
 		if p != nil {
@@ -42,14 +50,14 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 	return 0, nil
 }
 
-// grantTTL creates the lease that implements a key's TTL. The lease also ends when its last key is detached, or
-// when the command is undone.
+// grantTTL creates the lease that implements a TTL that only pauses. The lease also ends when its last key is
+// detached, or when the command is undone.
 func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
 	return a.grantPerKeyLease(lease{ttlMS: ttlMS, delay: delay})
 }
 
 func (a *applier) grantPerKeyLease(l lease) uint64 {
-	a.meter(deadlineWork)
+	a.meter(deadlineWork + indexWork*bit(l.real()))
 	l.own, l.urgent = true, l.urgent && a.settings.Level >= levelMeter
 	id := a.grant(l)
 	a.granted = append(a.granted, id)
@@ -82,8 +90,10 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	if from == to {
 		return
 	}
+	fromReal := false
 	if from != 0 {
 		l, _ := a.leases.get(from) // it exists, because the key is attached to it
+		fromReal = l.real()
 		l.run.keys.remove(key)
 		if l.expires() {
 			a.datedKeys.Delete(key)
@@ -92,14 +102,21 @@ func (a *applier) moveLease(key string, from, to uint64) {
 			a.orphans = append(a.orphans, from)
 		}
 	}
+	var l lease
 	if to != 0 {
-		l, _ := a.leases.get(to) // the caller has checked that it exists
+		l, _ = a.leases.get(to) // the caller has checked that it exists
 		l.run.keys.add(key)
 		if l.expires() {
 			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
 			if l.deadlineMS <= a.unixMS {
 				a.writtenOverdue = append(a.writtenOverdue, key)
 			}
+		}
+	}
+	if fromReal || l.real() {
+		a.moveRealKey(key, fromReal, to, &l)
+		if l.real() && l.realMS <= a.unixMS {
+			a.writtenOverdue = append(a.writtenOverdue, key)
 		}
 	}
 }

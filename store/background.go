@@ -35,8 +35,11 @@ func (a *applier) turn() uint64 { return scramble(a.clockMS + a.revision) }
 
 // steps returns the sources of background work other than deadlines on the replicated clock.
 func (a *applier) steps() (steps []step) {
-	if a.nextDate() <= a.unixMS {
+	if a.hasOverdue() {
 		steps = append(steps, a.expireDatedUntil)
+	}
+	if a.hasProvisional() && a.wallTime().known() {
+		steps = append(steps, a.settleUntil)
 	}
 	if a.stale.len() > 0 {
 		steps = append(steps, a.sweepStale)

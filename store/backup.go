@@ -81,8 +81,8 @@ func verifyBackup(r io.Reader, level uint64) error {
 
 // readBackup builds the state that a RestoreCommit installs. It keeps the newest version of each key, and
 // restarts the TTLs of leases and idempotency keys at clockMS. From levelRestore, delays and key TTLs, which
-// nobody is expected to renew, keep their remaining time. Locks, instances and sessions are validated and
-// dropped. A file of a level above the state's gets the error that a release of that level would return, so
+// nobody is expected to renew, keep their remaining time and their deadlines in Unix time. Locks, instances
+// and sessions are validated and dropped. A file of a level above the state's gets the error that a release of that level would return, so
 // that all members agree.
 //
 // It never builds a state larger than the quota. From levelBounded on, it returns a *trivetpb.Problem at the
@@ -175,6 +175,7 @@ func (in *snapshotReader) moveLeases(st *state) {
 		st.dues[class].of = in.rest.dues[class].of[:0]
 	}
 	st.dates.of = in.rest.dates.of[:0]
+	st.real, st.totals.realKeys = in.rest.real, in.rest.totals.realKeys
 	for i := 0; i < st.leases.len(); {
 		id, l, _ := btreeOf(st.leases.m).GetAt(i)
 		if l.holds() {

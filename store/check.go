@@ -105,7 +105,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	}
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
-		if p := cmp.Or(checkKept(op.Put), checkEvictable(op.Put)); p != nil {
+		if p := cmp.Or(checkKept(op.Put), checkRealTime(op.Put), checkEvictable(op.Put)); p != nil {
 			return p
 		}
 		if n := len(op.Put.Value); n > l.MaxValueBytes {
@@ -171,7 +171,7 @@ func checkKept(op *trivetpb.PutOp) *trivetpb.Problem {
 	case op.KeepLease && op.Lease|op.TtlMs != 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "lease, ttl and keep_lease are mutually exclusive")
 	}
-	return checkDate("expires_at", op.ExpiresAtMs, op.KeepLease || op.Lease|op.TtlMs != 0, "lease, ttl or keep_lease")
+	return checkDate("expires_at", op.ExpiresAtMs, op.KeepLease || op.Lease != 0, "lease or keep_lease")
 }
 
 func checkKey(key []byte) *trivetpb.Problem {

@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"iter"
 	"slices"
 
 	"trivet/internal/trivetpb"
@@ -68,10 +67,10 @@ func (st *state) nextDate() uint64 {
 	return st.dates.of[0].deadlineMS
 }
 
-// NextDate returns the Unix time in milliseconds of the earliest expires_at or run_at, or false if there is
-// none. Any entry with that time or a later one processes the deadline. It does not lock.
+// NextDate returns the Unix time in milliseconds of the earliest expires_at, run_at or real-time deadline of a
+// TTL, or false if there is none. Any entry with that time or a later one processes the deadline. It does not lock.
 func (s *Store) NextDate() (unixMS uint64, ok bool) {
-	next := s.nextDate.Load()
+	next := min(s.nextDate.Load(), s.nextReal.Load())
 	return next, next != never
 }
 
@@ -90,17 +89,46 @@ func (a *applier) expireDated() {
 }
 
 func (a *applier) expireDatedUntil(work uint64) {
-	for a.budget.work < work && a.nextDate() <= a.unixMS {
-		a.expireLease(a.dates.of[0].id)
+	for a.budget.work < work && a.hasOverdue() {
+		if a.nextDate() <= a.nextReal() {
+			a.expireLease(a.dates.of[0].id)
+		} else {
+			a.expireLease(a.real.keys.First().Lease)
+		}
 	}
+}
+
+// hasOverdue reports whether a deadline in Unix time is known to have passed.
+func (a *applier) hasOverdue() bool {
+	return a.nextDate() <= a.unixMS || a.unixMS != 0 && a.nextReal() <= a.wallTime().horizon()
+}
+
+// mayBeOverdue reports whether a deadline in Unix time has passed, or might have because the time is unknown.
+func (st *state) mayBeOverdue(now WallTime) bool {
+	return mayBeDue(st.nextDate(), now.MajorityMS) || st.nextReal() <= now.horizon()
+}
+
+// overdueLease returns the lease of a key that is overdue, or might be because the time is unknown. It returns 0
+// for any other key.
+func (st *state) overdueLease(key string, now WallTime) uint64 {
+	if d, ok := st.datedKeys.Get(key); ok && mayBeDue(d.Deadline, now.MajorityMS) {
+		return d.Lease
+	}
+	if st.nextReal() > now.horizon() {
+		return 0
+	}
+	if d, ok := st.real.keys.Get(key); ok && d.Deadline <= now.horizon() {
+		return d.Lease
+	}
+	return 0
 }
 
 // expireOverdueKeysOf expires the overdue keys that op could see, and reports whether none is left.
 func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
-	if op == nil || !mayBeDue(a.nextDate(), a.unixMS) {
+	if op == nil || !a.mayBeOverdue(a.wallTime()) {
 		return true
 	}
-	keys, all := a.overdue(a.unixMS, op)
+	keys, all := a.overdue(a.wallTime(), op)
 	if a.unixMS == 0 {
 		return len(keys) == 0
 	}
@@ -110,14 +138,14 @@ func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
 		return false
 	}
 	a.expireKeys(keys)
-	return all || a.nextDate() > a.unixMS
+	return all || !a.hasOverdue()
 }
 
 // expireKeys expires those of the keys that are overdue.
 func (a *applier) expireKeys(keys []string) {
 	for _, key := range keys {
-		if d, ok := a.datedKeys.Get(key); ok && d.Deadline <= a.unixMS {
-			a.expireLease(d.Lease)
+		if id := a.overdueLease(key, a.wallTime()); id != 0 && a.unixMS != 0 {
+			a.expireLease(id)
 		}
 	}
 }
@@ -125,7 +153,7 @@ func (a *applier) expireKeys(keys []string) {
 // conflictsWithOverdue defers a command that took a unique value of an overdue key. That key expires once
 // the command is undone.
 func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
-	if !mayBeDue(a.nextDate(), a.unixMS) {
+	if len(a.indexChanges) == 0 || !a.mayBeOverdue(a.wallTime()) {
 		return nil
 	}
 	for _, change := range a.indexChanges {
@@ -137,7 +165,7 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 			// Two holders suffice: with more, the command's own writes conflict with each other.
 			holders, n := x.holders(values)
 			for _, holder := range holders[:n] {
-				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.Deadline, a.unixMS) && holder.Newest().Mod <= a.revision {
+				if a.overdueLease(holder.Key(), a.wallTime()) != 0 && holder.Newest().Mod <= a.revision {
 					a.conflicting = append(a.conflicting, holder.Key())
 				}
 			}
@@ -150,52 +178,53 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 }
 
 // overdue returns the overdue keys that op names. all is false if the ranges of op have more than datedPerRange
-// of them.
-func (st *state) overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
+// of them. While the time is unknown, a put may overwrite the key of a real-time TTL that might be overdue.
+func (st *state) overdue(now WallTime, op *trivetpb.Op) (keys []string, all bool) {
 	ranged := 0
-	for key, r := range namedKeys(op) {
-		if r == nil {
-			if d, ok := st.datedKeys.Get(keyString(key)); ok && mayBeDue(d.Deadline, unixMS) {
-				keys = append(keys, string(key))
+	collect := func(dates *datetree.Tree, horizon uint64, skipOverwrites bool) bool {
+		return dates.Earliest() > horizon || yieldNamed(op, skipOverwrites, func(key []byte, r *trivetpb.KeyRange) bool {
+			if r == nil {
+				if d, ok := dates.Get(keyString(key)); ok && d.Deadline <= horizon {
+					keys = append(keys, string(key))
+				}
+				return true
 			}
-			continue
-		}
-		for key := range st.datedKeys.Due(keyString(r.Start), keyString(r.End), cmp.Or(unixMS, MaxUnixMS)) {
-			if ranged++; ranged > datedPerRange {
-				return keys, false
+			for key := range dates.Due(keyString(r.Start), keyString(r.End), horizon) {
+				if ranged++; ranged > datedPerRange {
+					return false
+				}
+				keys = append(keys, key)
 			}
-			keys = append(keys, key)
-		}
+			return true
+		})
 	}
-	return keys, true
+	all = collect(&st.datedKeys, cmp.Or(now.MajorityMS, MaxUnixMS), false) && collect(&st.real.keys, now.horizon(), now.MajorityMS == 0)
+	return keys, all
 }
 
-// MayBeOverdue reports whether anything may be overdue at a Unix time. A time of 0 means that the time is
-// unknown. It does not lock.
-func (s *Store) MayBeOverdue(unixMS uint64) bool { return mayBeDue(s.nextDate.Load(), unixMS) }
+// MayBeOverdue reports whether anything may be overdue at a time, which may be unknown. It does not lock.
+func (s *Store) MayBeOverdue(now WallTime) bool {
+	return mayBeDue(s.nextDate.Load(), now.MajorityMS) || s.nextReal.Load() <= now.horizon()
+}
 
-// Overdue returns keys that op names and that are overdue at a Unix time: at least one if there are any,
+// Overdue returns keys that op names and that are overdue at a time: at least one if there are any,
 // but not always all. A command that names them deletes them.
-func (s *Store) Overdue(unixMS uint64, op *trivetpb.Op) []string {
+func (s *Store) Overdue(now WallTime, op *trivetpb.Op) []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !mayBeDue(s.state.nextDate(), unixMS) {
+	if !s.state.mayBeOverdue(now) {
 		return nil
 	}
-	keys, _ := s.state.overdue(unixMS, op)
+	keys, _ := s.state.overdue(now, op)
 	return keys
 }
 
-// namedKeys yields each key or range that op compares, reads or writes, in both branches of transactions. It
-// yields nothing for queue operations.
-func namedKeys(op *trivetpb.Op) iter.Seq2[[]byte, *trivetpb.KeyRange] {
-	return func(yield func([]byte, *trivetpb.KeyRange) bool) { yieldNamed(op, yield) }
-}
-
-func yieldNamed(op *trivetpb.Op, yield func([]byte, *trivetpb.KeyRange) bool) bool {
+// yieldNamed yields each key or range that op compares, reads or writes, in both branches of transactions. It
+// yields nothing for queue operations, nor, with skipOverwrites, for puts that do not depend on their key's state.
+func yieldNamed(op *trivetpb.Op, skipOverwrites bool, yield func([]byte, *trivetpb.KeyRange) bool) bool {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Put:
-		return yield(op.Put.GetKey(), nil)
+		return skipOverwrites && overwrites(op.Put) || yield(op.Put.GetKey(), nil)
 	case *trivetpb.Op_Delete:
 		return yield(op.Delete.GetKey(), op.Delete.GetRange())
 	case *trivetpb.Op_Get:
@@ -209,7 +238,7 @@ func yieldNamed(op *trivetpb.Op, yield func([]byte, *trivetpb.KeyRange) bool) bo
 	case *trivetpb.Op_Patch:
 		return yield(op.Patch.GetKey(), nil)
 	case *trivetpb.Op_Txn:
-		stops := func(inner *trivetpb.Op) bool { return !yieldNamed(inner, yield) }
+		stops := func(inner *trivetpb.Op) bool { return !yieldNamed(inner, skipOverwrites, yield) }
 		return !slices.ContainsFunc(op.Txn.GetIf(), func(c *trivetpb.Compare) bool { return !yield(c.GetKey(), c.GetRange()) }) &&
 			!slices.ContainsFunc(op.Txn.GetThen(), stops) && !slices.ContainsFunc(op.Txn.GetElse(), stops)
 	}
@@ -241,7 +270,8 @@ func (in *snapshotReader) dates() *snapshotDates {
 	return dates
 }
 
-// Overdue returns how many keys are past their expires_at at a Unix time, and how many jobs past their run_at.
+// Overdue returns how many keys are past their expires_at or their TTL's real-time deadline at a Unix time, and
+// how many jobs are past their run_at.
 func (info *SnapshotInfo) Overdue(unixMS uint64) (keys, jobs uint64) {
 	if info.dates == nil {
 		return 0, 0

@@ -118,7 +118,7 @@ func TestExpiryBacklogOfIndexedDocumentsDoesNotStarveCommands(t *testing.T) {
 	}
 	atUnix(t, s, 1, puts...)
 	twin := restored(t, s)
-	for s.MayBeOverdue(2) {
+	for s.MayBeOverdue(WallTime{MajorityMS: 2}) {
 		patch := patchOp("large", `{"a":1}`)
 		require.Nil(t, atUnix(t, s, 2, patch).Problem)
 		atUnix(t, twin, 2, patch)
@@ -134,7 +134,7 @@ func TestKeyWrittenWithAPastExpiryTimeExpiresInTheSameLogEntry(t *testing.T) {
 	first, _, _ := s.Get([]byte("k/first"))
 	put := atUnix(t, s, 10, leasePut("k/attached", "", first.Lease), txnOp(datedPut("k/undone", "", 5), touchOp("missing")),
 		datedPut("k/replaced", "", 5), putOp("k/replaced", ""), datedPut("k/past", "", 10))
-	require.Empty(t, s.Overdue(10, rangeOp("k/", "k0")))
+	require.Empty(t, s.Overdue(WallTime{MajorityMS: 10}, rangeOp("k/", "k0")))
 	require.EqualValues(t, 2, view(t, s, 0).Count(PrefixRange([]byte("k/"))))
 	require.Contains(t, contents(view(t, s, put.Revision)), "k/past", "watchers see the put and the expiry")
 	require.Equal(t, s.Stats(), restored(t, s).Stats())
@@ -157,7 +157,7 @@ func TestARestoreKeepsAbsoluteExpiryTimes(t *testing.T) {
 
 	other := storeAt(t, levelDated)
 	restoreFile(t, other, 90_000, snapshotOf(t, s).Bytes())
-	require.Equal(t, []string{"early"}, other.Overdue(150, rangeOp("", "")))
+	require.Equal(t, []string{"early"}, other.Overdue(WallTime{MajorityMS: 150}, rangeOp("", "")))
 	atUnix(t, other, 199, deleteOp("none"))
 	require.Equal(t, map[string]string{"late": ""}, contents(view(t, other, 0)))
 }
@@ -186,7 +186,7 @@ func BenchmarkBacklog(b *testing.B) {
 	s := storeAt(b, levelDated)
 	addBacklog(b, s, b.N/datedPerEntry+1)
 	b.ResetTimer()
-	for s.MayBeOverdue(2) {
+	for s.MayBeOverdue(WallTime{MajorityMS: 2}) {
 		apply(b, s, &trivetpb.Entry{UnixMs: 2, Commands: []*trivetpb.Command{expire()}})
 	}
 }

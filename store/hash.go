@@ -27,6 +27,7 @@ const (
 	hashItem      = 'I'
 	hashEvictable = 'E' // an evictable item
 	hashLease     = 'L'
+	hashRealTime  = 'r'
 	hashLock      = 'K'
 	hashWaiter    = 'W'
 	hashSession   = 'N'

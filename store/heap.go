@@ -16,6 +16,8 @@ const (
 	// ttlHeapBytes is the memory of a key's TTL, and dateHeapBytes the additional memory if it ends at a Unix
 	// time.
 	ttlHeapBytes, dateHeapBytes = 368, 64
+	// realHeapBytes is the additional memory of each key whose TTL runs in real time.
+	realHeapBytes = 64
 	// groupHeapBytes is the memory of a job's group membership, and uniqueHeapBytes that of its unique key.
 	groupHeapBytes, uniqueHeapBytes = 256, 96
 	queueHeapBytes                  = 1024
@@ -25,7 +27,7 @@ const (
 func (t *totals) dataHeapBytes(dates, queues int) uint64 {
 	return t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
 		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes +
-		uint64(t.evictables)*agetree.NodeBytes
+		uint64(t.realKeys)*realHeapBytes + uint64(t.evictables)*agetree.NodeBytes
 }
 
 // HeapBytes estimates the memory that loading the state takes, without its history. It equals the
@@ -48,7 +50,11 @@ func (in *snapshotReader) heapBytes() uint64 {
 	t, dates := in.totals, 0
 	t.ttls, t.indexBytes = in.rest.totals.ttls, in.rest.totals.indexBytes
 	for _, ttl := range in.ttls.all {
-		dates += int(bit(ttl.unixMS != 0))
+		if ttl.real {
+			t.realKeys += int(ttl.keys)
+		} else if ttl.unixMS != 0 {
+			dates++
+		}
 	}
 	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
 }

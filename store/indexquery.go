@@ -104,7 +104,7 @@ const maxCheckedMatches = MaxRangeItems + maxInOffset
 
 // OverdueMatches is like [Store.Overdue] for the documents on which a query's page depends. If counted is set,
 // it covers all documents that the page's Count includes. It returns false if there are too many to examine.
-func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted bool) (keys []string, ok bool) {
+func (v *View) OverdueMatches(now WallTime, name string, q IndexQuery, counted bool) (keys []string, ok bool) {
 	defer runtime.KeepAlive(v)
 	if counted {
 		q.After = nil
@@ -122,7 +122,7 @@ func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted 
 	}
 	for ; len(m.spans) > 0 && needed > 0 && len(keys) < datedPerRange; m.skip(1) {
 		c := m.spans[0].first.Chain
-		if l, _ := btreeOf(v.rest.leases).Get(v.at(c).Lease()); l.expires() && mayBeDue(l.deadlineMS, unixMS) {
+		if l, _ := btreeOf(v.rest.leases).Get(v.at(c).Lease()); l.expires() && mayBeDue(l.deadlineMS, now.MajorityMS) || l.real() && l.realMS <= now.horizon() {
 			keys = append(keys, c.Key())
 		} else {
 			needed--

@@ -19,6 +19,8 @@ type lease struct {
 	// deadlineMS is when the lease becomes due. It stays valid until an entry expires it: time alone never
 	// changes the state.
 	deadlineMS uint64
+	// realMS is the Unix time at which a real-time TTL ends, or 0 for any other lease (realtime.go).
+	realMS uint64
 	// lock names the lock that this lease holds, if any.
 	lock string
 	// pool and instance are the pool's name and the instance's token, if this is an instance's lease.
@@ -33,6 +35,8 @@ type lease struct {
 	// urgent marks a per-key lease in classTimeouts, such as that of a job in flight or a follower entry. It is
 	// set only from levelMeter on.
 	urgent bool
+	// provisional is set if realMS was set while the time was unknown.
+	provisional bool
 	// run is owned by the writer, and shared by all copies of the lease.
 	run *leaseRun
 	// owner is the name of the API token that made the lease, if any. The leases of locks, instances
@@ -51,7 +55,11 @@ func (l *lease) hash(id uint64) uint64 {
 	if l.pool != "" {
 		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance) + ownerHash(id, l.owner)
 	}
-	return mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|bit(l.urgent)<<61|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+	h := mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|bit(l.urgent)<<61|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+	if l.real() {
+		h += mix(hashRealTime, id, l.realMS<<1|bit(l.provisional))
+	}
+	return h
 }
 
 func (l *lease) class() deadlineClass {
@@ -95,9 +103,20 @@ func (a *applier) leaseKeepAlive(c *trivetpb.LeaseKeepAlive, result *trivetpb.Re
 	if l.dated {
 		return problemf(trivetpb.Code_NO_TTL, "the lease ends at a fixed time, and cannot be renewed")
 	}
-	a.renew(c.Lease, l)
+	if l.real() && !l.renewsCheaply() {
+		if p := a.budget.afford(l.restartWork()); p != nil {
+			return p
+		}
+	}
+	a.meter(l.restartWork())
+	a.restart(c.Lease, l, l.ttlMS)
 	setLeaseResult(result, c.Lease, l.ttlMS, 0)
 	return nil
+}
+
+// renewsCheaply reports whether a keep-alive is light work. That of a TTL checks the permission for each key.
+func (l *lease) renewsCheaply() bool {
+	return !l.own || l.run.keys.Len() <= lightWork && l.restartWork() <= lightWork
 }
 
 // leaseRevoke removes a lease and deletes its keys in one revision. Revoking a lock's lease releases the lock.
@@ -191,6 +210,9 @@ func (st *state) scheduleLease(id uint64, l lease) {
 	l.run.due = due{deadlineMS: l.deadlineMS, kind: dueLease, class: l.class(), id: id}
 	st.leases.set(id, l)
 	st.heapOf(&l).push(&l.run.due)
+	if l.provisional {
+		btreeOf(&st.real.provisional).Set(id, struct{}{})
+	}
 	st.countLease(&l, 1)
 	st.totals.rest += l.hash(id)
 }
@@ -198,9 +220,14 @@ func (st *state) scheduleLease(id uint64, l lease) {
 func (st *state) renew(id uint64, l lease) { st.renewFor(id, l, l.ttlMS) }
 
 func (st *state) renewFor(id uint64, l lease, ttlMS uint64) {
-	st.totals.rest -= l.hash(id)
+	old := l
 	l.ttlMS, l.deadlineMS = ttlMS, after(st.clockMS, ttlMS)
-	st.totals.rest += l.hash(id)
+	st.replaceLease(id, old, l)
+}
+
+// replaceLease replaces a lease that is not dated by a copy with other times.
+func (st *state) replaceLease(id uint64, old, l lease) {
+	st.totals.rest += l.hash(id) - old.hash(id)
 	if l.run.due.deadlineMS = l.deadlineMS; l.deadlineMS < l.run.due.at {
 		st.dues.remove(&l.run.due)
 		st.dues.push(&l.run.due)
@@ -212,6 +239,9 @@ func (st *state) renewFor(id uint64, l lease, ttlMS uint64) {
 func (st *state) dropLease(id uint64, l lease) {
 	st.totals.rest -= l.hash(id)
 	st.heapOf(&l).remove(&l.run.due)
+	if l.provisional {
+		btreeOf(&st.real.provisional).Delete(id)
+	}
 	st.countLease(&l, -1)
 	st.leases.remove(id)
 }

@@ -1,5 +1,7 @@
 package store
 
+import "cmp"
+
 // LeaseInfo describes a lease at the current replicated clock.
 type LeaseInfo struct {
 	ID, TTLMS uint64
@@ -9,6 +11,9 @@ type LeaseInfo struct {
 	// ExpiresAtMS is the Unix time at which the lease of an expires_at or run_at ends. TTLMS and RemainingMS
 	// are 0 if it is set.
 	ExpiresAtMS uint64
+	// DeadlineMS is the Unix time at which a real-time TTL ends unless it is restarted, or 0 if the lease has no
+	// such deadline. The Store has no wall clock, so RemainingMS ignores it; see LimitRemaining.
+	DeadlineMS uint64
 	// Keys is the number of keys attached to it.
 	Keys uint64
 	// Lock names the lock that the lease holds, if any.
@@ -18,6 +23,13 @@ type LeaseInfo struct {
 	// Owner is the name of the API token that granted the lease, if any. It is empty for the lease of a lock,
 	// of an instance or of a key's TTL.
 	Owner string
+}
+
+// LimitRemaining makes RemainingMS the time until the earlier of a real-time TTL's deadlines, given the Unix time.
+func (l *LeaseInfo) LimitRemaining(nowMS uint64) {
+	if l.DeadlineMS != 0 {
+		l.RemainingMS = min(l.RemainingMS, l.DeadlineMS-min(l.DeadlineMS, nowMS))
+	}
 }
 
 // Lease returns the lease with the given ID, and whether it exists.
@@ -42,6 +54,7 @@ func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
 		ID:          id,
 		TTLMS:       l.ttlMS,
 		RemainingMS: st.remaining(l.deadlineMS),
+		DeadlineMS:  l.realMS,
 		Keys:        uint64(l.run.keys.Len()),
 		Lock:        l.lock,
 		Pool:        l.pool,
@@ -50,13 +63,20 @@ func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
 }
 
 // ExpiresAtMS returns the Unix time at which a lease ends unless it is renewed, or 0 if it had ended when
-// the View was opened. openedMS is the Unix time of that moment.
+// the View was opened. openedMS is the Unix time of that moment. Of two deadlines, it returns the earlier.
 func (v *View) ExpiresAtMS(lease, openedMS uint64) uint64 {
 	l, ok := btreeOf(v.rest.leases).Get(lease)
 	if !ok || l.dated {
 		return l.deadlineMS
 	}
-	return openedMS + max(l.deadlineMS, v.stats.ClockMS) - v.stats.ClockMS
+	return min(openedMS+max(l.deadlineMS, v.stats.ClockMS)-v.stats.ClockMS, cmp.Or(l.realMS, never))
+}
+
+// DeadlineMS returns the Unix time at which a real-time TTL ends unless it is restarted, or 0 for any other
+// lease. It is MaxUnixMS for a TTL that has just started while the cluster had no estimate of the time.
+func (v *View) DeadlineMS(lease uint64) uint64 {
+	l, _ := btreeOf(v.rest.leases).Get(lease)
+	return l.realMS
 }
 
 // RenewableTTLMS returns the TTL of a lease that only keys depend on. It returns 0 if the lease has ended,

@@ -146,8 +146,8 @@ const (
 	// levelKeptValues charges work for a value that a put or a touch keeps.
 	levelKeptValues = 12
 
-	// levelRealTime is the first level at which the TTL of a key can also end in real time.
-	levelRealTime = 13
+	// LevelRealTime is the first level at which the TTL of a key can also end in real time.
+	LevelRealTime = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -168,7 +168,7 @@ func formatOf(level uint64) uint32 {
 		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 	case level < levelEviction:
 		return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
-	case level < levelRealTime:
+	case level < LevelRealTime:
 		return 9 // 9 added evictable keys
 	}
 	return 10 // 10 added the real-time deadlines of TTLs
@@ -182,7 +182,10 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
-func LevelOf(*trivetpb.Command) (level uint64, what string) {
+func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if what := realTimeIn(c.GetOp()); what != "" {
+		return LevelRealTime, what
+	}
 	return MinLevel, "writes"
 }
 

@@ -100,6 +100,9 @@ func (in *nonKeyReader) attach(id uint64, key string) (_ lease, keys int) {
 		return l, 0
 	case in.keep != keepLeases:
 		l.run.keys.addLast(key)
+		if l.real() {
+			in.rest.moveRealKey(key, false, id, &l)
+		}
 		return l, l.run.keys.Len()
 	}
 	n, _ := btreeOf(&in.attached).Get(id)
@@ -198,11 +201,12 @@ func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < levelData
 	switch {
 	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < levelDated),
-		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < levelMeter):
+		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < levelMeter),
+		m.RealMs != 0 && (!m.Own || m.Dated || m.Delay || m.Urgent || in.rest.settings.Level < LevelRealTime), m.Provisional && m.RealMs == 0:
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < levelEtcd: // from levelEtcd, clients may choose any ID
 		return "a lease's id is not after the one before"
-	case m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
+	case m.RealMs > MaxUnixMS, m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
 		!m.Dated && (!in.validTTL(m.TtlMs) || !in.validDeadline(m.DeadlineMs, m.TtlMs)):
 		return "a lease's ttl or deadline"
 	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
@@ -217,6 +221,7 @@ func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	in.lastLease = m.Id
 	in.leases[bit(len(m.Lock) > 0)] += int(bit(limited))
 	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, urgent: m.Urgent, owner: m.Owner}
+	l.realMS, l.provisional = m.RealMs, m.Provisional
 	if in.keep == keepLeases && l.own {
 		in.addTTL(m.Id, l)
 		return ""

@@ -5,9 +5,10 @@ import "slices"
 // ttlSummary is what verification keeps of a per-key lease. Every key may have one, and whole leases would
 // amount to most of a second state.
 type ttlSummary struct {
-	unixMS uint64 // the deadline if it is dated, or else 0
+	unixMS uint64 // the deadline in Unix time, or 0 if there is none
 	keys   uint32
 	delay  bool
+	real   bool
 }
 
 // ttlSummaries holds a ttlSummary for each per-key lease, by ascending ID. It uses blocks, because a growing
@@ -64,7 +65,7 @@ func (t *ttlSummaries) all(yield func(uint64, ttlSummary) bool) {
 func (in *nonKeyReader) addTTL(id uint64, l lease) {
 	in.rest.countLease(&l, 1)
 	in.rest.totals.rest += l.hash(id)
-	in.ttls.add(id, ttlSummary{unixMS: l.deadlineMS * bit(l.dated), delay: l.delay})
+	in.ttls.add(id, ttlSummary{unixMS: l.deadlineMS*bit(l.dated) + l.realMS, delay: l.delay, real: l.real()})
 }
 
 func (in *nonKeyReader) hasLease(id uint64) bool {

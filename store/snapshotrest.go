@@ -14,6 +14,7 @@ func (v *View) writeLeases(out *recordWriter) {
 	btreeOf(v.rest.leases).Scan(func(id uint64, l lease) bool {
 		m.Id, m.TtlMs, m.DeadlineMs, m.Own, m.Lock, m.Pool = id, l.ttlMS, l.deadlineMS, l.own, keyBytes(l.lock), keyBytes(l.pool)
 		m.Owner, m.Delay, m.Dated, m.Urgent = l.owner, l.delay, l.dated, l.urgent
+		m.RealMs, m.Provisional = l.realMS, l.provisional
 		out.write(record)
 		return out.err == nil
 	})

@@ -24,7 +24,7 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 		if p := a.writable(c.Key(), c); p != nil {
 			return p
 		}
-		v = a.write(c.Key(), c, a.keptValue(v), a.grantTTL(op.TtlMs, l.delay))
+		v = a.write(c.Key(), c, a.keptValue(v), a.grantKeyTTL(c.Key(), lease{ttlMS: op.TtlMs, delay: l.delay}))
 	case l.dated:
 		return problemf(trivetpb.Code_NO_TTL, "the key expires at a fixed time; touch it with a ttl to replace that")
 	default:
@@ -50,6 +50,12 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 			return p
 		}
 	}
+	if l.real() {
+		if p := a.budget.afford(l.restartWork()); p != nil {
+			return p
+		}
+		a.meter(l.restartWork())
+	}
 	a.renewals = append(a.renewals, leaseRenewal{id, l.ttlMS})
 	return nil
 }
@@ -57,7 +63,7 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 func (a *applier) commitRenewals() {
 	for _, r := range a.renewals {
 		if l, ok := a.leases.get(r.lease); ok && !l.dated { // the command may have deleted the lease's key
-			a.renewFor(r.lease, l, r.ttlMS)
+			a.restart(r.lease, l, r.ttlMS)
 		}
 	}
 	a.renewals = a.renewals[:0]

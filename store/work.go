@@ -88,9 +88,9 @@ func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 // opening or closing of a session, a Marker or an Expire.
 func (a *applier) neverDeferred(c *trivetpb.Command) bool {
 	switch c.Command.(type) {
-	case *trivetpb.Command_LeaseKeepAlive: // renewing the lease of a TTL checks the permission for each of its keys
+	case *trivetpb.Command_LeaseKeepAlive:
 		l, _ := a.leases.get(c.GetLeaseKeepAlive().GetLease())
-		return !l.own || l.run.keys.Len() <= lightWork
+		return l.renewsCheaply()
 	case *trivetpb.Command_LockKeepAlive, *trivetpb.Command_SessionKeepAlive,
 		*trivetpb.Command_SessionOpen, *trivetpb.Command_SessionClose, *trivetpb.Command_Marker, *trivetpb.Command_Expire:
 		return true

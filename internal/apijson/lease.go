@@ -18,10 +18,12 @@ type Lease struct {
 type LeaseInfo struct {
 	Lease
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
-	KeyCount  uint64    `json:"key_count"`
-	Lock      *string   `json:"lock,omitzero"`
-	Lock64    []byte    `json:"lock64,omitzero"`
-	Pool      string    `json:"pool,omitzero"`
+	// Deadline is when a real-time TTL ends, unless it is restarted.
+	Deadline time.Time `json:"deadline,omitzero"`
+	KeyCount uint64    `json:"key_count"`
+	Lock     *string   `json:"lock,omitzero"`
+	Lock64   []byte    `json:"lock64,omitzero"`
+	Pool     string    `json:"pool,omitzero"`
 }
 
 // LeaseStatus is the response to GET /v1/leases/{id}. Keys64 has the keys that are not valid UTF-8.

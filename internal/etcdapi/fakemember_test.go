@@ -31,13 +31,14 @@ type fakeMember struct {
 	unixMS   atomic.Uint64
 }
 
-func (*fakeMember) ID() string            { return "n1" }
-func (*fakeMember) ClusterID() string     { return "c1" }
-func (*fakeMember) Term() uint64          { return 1 }
-func (*fakeMember) FollowClosely()        {}
-func (*fakeMember) Lagging() bool         { return false }
-func (n *fakeMember) ReachesLeader() bool { return !n.cutOff.Load() }
-func (n *fakeMember) Store() *store.Store { return n.data }
+func (*fakeMember) ID() string               { return "n1" }
+func (*fakeMember) ClusterID() string        { return "c1" }
+func (*fakeMember) Term() uint64             { return 1 }
+func (*fakeMember) FollowClosely()           {}
+func (*fakeMember) Lagging() bool            { return false }
+func (*fakeMember) WallTime() store.WallTime { return store.WallTime{} }
+func (n *fakeMember) ReachesLeader() bool    { return !n.cutOff.Load() }
+func (n *fakeMember) Store() *store.Store    { return n.data }
 
 func (n *fakeMember) Status() raftnode.Status {
 	if n.cutOff.Load() {
@@ -57,7 +58,7 @@ func (n *fakeMember) AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raf
 	if n.data.Loading() {
 		return raftnode.Proof{}, store.NotLoaded()
 	}
-	return raftnode.Proof{Consistency: o.Consistency, UnixMS: n.unixMS.Load()}, until(ctx, func() bool { return o.Consistency == raftnode.Stale || !n.cutOff.Load() })
+	return raftnode.Proof{Consistency: o.Consistency, Time: store.WallTime{MajorityMS: n.unixMS.Load()}}, until(ctx, func() bool { return o.Consistency == raftnode.Stale || !n.cutOff.Load() })
 }
 
 func (n *fakeMember) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {

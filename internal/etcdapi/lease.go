@@ -60,9 +60,8 @@ func (s *Server) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 	if err != nil {
 		return nil, err
 	}
-	data := s.node.Store()
 	resp := &pb.LeaseTimeToLiveResponse{Header: s.headerNow(), ID: r.ID, TTL: -1}
-	info, found := data.Lease(uint64(r.ID))
+	info, found := s.gate.Lease(uint64(r.ID))
 	if !found {
 		return resp, nil
 	}

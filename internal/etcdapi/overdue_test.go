@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"trivet/internal/trivetpb"
+	"trivet/store"
 )
 
 // The member has no clock from a leader, so overdue keys are deleted only by the entries that the reads
@@ -49,6 +50,6 @@ func TestOnlyReadsOfTheCurrentRevisionWaitForKeyExpiry(t *testing.T) {
 		})
 		require.NoError(t, err)
 		require.True(t, absent.Succeeded)
-		require.True(t, v.member.data.MayBeOverdue(1), "the backlog has lasted")
+		require.True(t, v.member.data.MayBeOverdue(store.WallTime{MajorityMS: 1}), "the backlog has lasted")
 	})
 }

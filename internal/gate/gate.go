@@ -23,6 +23,7 @@ type Node interface {
 	Store() *store.Store
 	ReachesLeader() bool
 	Lagging() bool
+	WallTime() store.WallTime
 }
 
 // Gate controls access to a member. It is safe for concurrent use.
@@ -79,7 +80,7 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	if ranged {
 		before = g.node.Store().Revision()
 	}
-	results, err := g.node.Propose(ctx, commands)
+	results, err := g.node.Propose(ctx, g.markTTLs(ctx, commands))
 	if err != nil {
 		return nil, g.Problem(err, true)
 	}

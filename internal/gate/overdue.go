@@ -20,29 +20,29 @@ const (
 
 // MayBeOverdue reports whether a read with this proof has to call AwaitExpiry. It is cheap.
 func (g *Gate) MayBeOverdue(proof raftnode.Proof) bool {
-	return proof.Consistency == raftnode.Linearizable && g.node.Store().MayBeOverdue(proof.UnixMS)
+	return proof.Consistency == raftnode.Linearizable && g.node.Store().MayBeOverdue(proof.Time)
 }
 
 // AwaitExpiry waits until the local store has deleted the keys that op refers to and that were overdue (past
-// their expires_at) when the read began. It proposes those deletions itself, so it does not wait for unrelated
+// a deadline in Unix time) when the read began. It proposes those deletions itself, so it does not wait for unrelated
 // overdue keys. It does nothing unless the read is linearizable.
 func (g *Gate) AwaitExpiry(ctx context.Context, proof raftnode.Proof, op *trivetpb.Op) *trivetpb.Problem {
 	if !g.MayBeOverdue(proof) {
 		return nil
 	}
-	return g.ExpireAll(ctx, proof, func(unixMS uint64) []string { return g.node.Store().Overdue(unixMS, op) })
+	return g.ExpireAll(ctx, proof, func(now store.WallTime) []string { return g.node.Store().Overdue(now, op) })
 }
 
 // ExpireAll deletes the keys that find reports as overdue at the proof's time, until it reports none.
-func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(unixMS uint64) []string) *trivetpb.Problem {
-	e := expiry{Gate: g, find: find, now: proof.UnixMS}
+func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(store.WallTime) []string) *trivetpb.Problem {
+	e := expiry{Gate: g, find: find, now: proof.Time}
 	for {
 		done, err := e.attempt(ctx)
 		switch {
 		case done:
 			return nil
 		case ctx.Err() != nil:
-			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "keys of this read are past their expires_at, and are still being deleted; retry, or narrow a large range"}
+			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "keys of this read have expired, and are still being deleted; retry, or narrow a large range"}
 		case err != nil:
 			return g.Problem(err, false)
 		}
@@ -56,8 +56,8 @@ func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(un
 // expiry is the state of one call of ExpireAll.
 type expiry struct {
 	*Gate
-	find    func(unixMS uint64) []string
-	now     uint64 // the cluster's Unix time in milliseconds; 0 while it is unknown
+	find    func(store.WallTime) []string
+	now     store.WallTime
 	commits int
 	// first is the first overdue key that the last attempt found. pause is the delay before the next attempt,
 	// and grows while first stays the same.
@@ -82,15 +82,15 @@ func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
 	if e.pause = min(2*e.pause+time.Millisecond, maxOverduePause); keys[0] != e.first {
 		e.first, e.pause = keys[0], 0
 	}
-	if e.now != 0 {
+	if e.now.MajorityMS != 0 {
 		// Ignore the result: the next attempt shows whether the keys are gone, and the leader's background
 		// expiry deletes them eventually.
 		_, _ = e.node.Propose(ctx, []*trivetpb.Command{expiryCommand(keys)})
 		e.commits++
 	}
 	again, err := e.node.AwaitRead(ctx, raftnode.ReadOptions{})
-	if e.now == 0 || again.UnixMS != 0 && again.UnixMS < e.now { // follow a clock that was set back, or the read would block
-		e.now = again.UnixMS
+	if now := again.Time.MajorityMS; e.now.MajorityMS == 0 || now != 0 && now < e.now.MajorityMS { // follow a clock that was set back, or the read would block
+		e.now = again.Time
 	}
 	return false, err
 }

@@ -23,7 +23,7 @@ const (
 	perCommit  = fewOverdue + 1
 )
 
-var testProof = raftnode.Proof{Consistency: raftnode.Linearizable, UnixMS: 1}
+var testProof = raftnode.Proof{Consistency: raftnode.Linearizable, Time: store.WallTime{MajorityMS: 1}}
 
 // backlogNode deletes only the keys that proposals name, so readers get no help from a leader.
 type backlogNode struct {
@@ -63,7 +63,7 @@ func (n *backlogNode) AwaitRead(ctx context.Context, _ raftnode.ReadOptions) (ra
 // read waits for a range with the given number of overdue keys.
 func (n *backlogNode) read(ctx context.Context, prefix string, overdue int) *trivetpb.Problem {
 	first := 0
-	return n.gate.ExpireAll(ctx, testProof, func(uint64) (keys []string) {
+	return n.gate.ExpireAll(ctx, testProof, func(store.WallTime) (keys []string) {
 		for i := first; i < overdue && len(keys) < perCommit; i++ {
 			key := fmt.Sprint(prefix, i)
 			if _, deleted := n.deleted.Load(key); !deleted {

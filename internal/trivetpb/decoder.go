@@ -54,6 +54,7 @@ type txnMessages struct {
 // The tags of the fields on the fast path. They must match the field numbers in trivet.proto.
 const (
 	entryClock   = 1<<3 | varint
+	entryLatest  = 4<<3 | varint
 	entryUnix    = 3<<3 | varint
 	entryCommand = 2<<3 | delimited
 
@@ -62,6 +63,7 @@ const (
 	commandSeq     = 4<<3 | varint
 	commandAck     = 5<<3 | varint
 	commandToken   = 9<<3 | varint
+	commandReal    = 10<<3 | varint
 
 	batchOp      = 1<<3 | delimited
 	batchSession = 2<<3 | varint
@@ -82,6 +84,7 @@ const (
 	putPrev         = 4<<3 | varint
 	putPrecondition = 5<<3 | delimited
 	putTTL          = 6<<3 | varint
+	putTTLPauses    = 11<<3 | varint
 
 	txnIf   = 1<<3 | delimited
 	txnThen = 2<<3 | delimited
@@ -101,7 +104,7 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	for rest := data; len(rest) > 0; {
 		var tag byte
 		switch tag, _, _, rest = nextField(rest); tag {
-		case entryClock, entryUnix:
+		case entryClock, entryUnix, entryLatest:
 		case entryCommand:
 			n++
 		default:
@@ -118,6 +121,9 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 			continue
 		case entryUnix:
 			d.entry.UnixMs = number
+			continue
+		case entryLatest:
+			d.entry.LatestUnixMs = number
 			continue
 		}
 		c, err := d.Command(content)
@@ -175,6 +181,8 @@ func (d *Decoder) command(m *commandMessages, data []byte) bool {
 			m.command.Ack = number
 		case commandToken:
 			m.command.Token = number
+		case commandReal:
+			m.command.RealTime = number != 0
 		default:
 			return false
 		}
@@ -309,6 +317,8 @@ func (m *PutOp) decode(data []byte) bool {
 			}
 		case putTTL:
 			m.TtlMs = number
+		case putTTLPauses:
+			m.TtlPauses = number != 0
 		default:
 			return false
 		}

@@ -1311,10 +1311,13 @@ type PutOp struct {
 	// They exclude what they keep: value, or lease and ttl_ms.
 	KeepValue bool `protobuf:"varint,7,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
 	KeepLease bool `protobuf:"varint,8,opt,name=keep_lease,json=keepLease,proto3" json:"keep_lease,omitempty"`
-	// expires_at_ms deletes the key at a Unix time, instead of a lease or a TTL (level 8).
+	// expires_at_ms deletes the key at a Unix time, instead of a lease or a TTL (level 8). With
+	// ttl_ms, it limits the current deadline of a real-time TTL (level 13).
 	ExpiresAtMs uint64 `protobuf:"varint,9,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	// evictable lets the cluster delete the key to make room (level 12).
-	Evictable     bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
+	Evictable bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
+	// ttl_pauses asks for a TTL without a deadline in real time. It is in the log only from level 13.
+	TtlPauses     bool `protobuf:"varint,11,opt,name=ttl_pauses,json=ttlPauses,proto3" json:"ttl_pauses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1415,6 +1418,13 @@ func (x *PutOp) GetExpiresAtMs() uint64 {
 func (x *PutOp) GetEvictable() bool {
 	if x != nil {
 		return x.Evictable
+	}
+	return false
+}
+
+func (x *PutOp) GetTtlPauses() bool {
+	if x != nil {
+		return x.TtlPauses
 	}
 	return false
 }
@@ -1680,7 +1690,7 @@ type AddOp struct {
 	// min bounds the sum if delta is negative, and max if it is positive. From level 7.
 	Min *int64 `protobuf:"zigzag64,3,opt,name=min,proto3,oneof" json:"min,omitempty"`
 	Max *int64 `protobuf:"zigzag64,4,opt,name=max,proto3,oneof" json:"max,omitempty"`
-	// ttl_ms gives the key a TTL if the operation creates it. From level 7.
+	// ttl_ms gives the key a TTL if the operation creates it (level 7), or if it has no expiry (level 13).
 	TtlMs         uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4739,7 +4749,10 @@ type Entry struct {
 	// commands succeed or fail independently.
 	Commands []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
 	// unix_ms is a time that the clocks of a majority of voters had reached; 0 if unknown (level 8).
-	UnixMs        uint64 `protobuf:"varint,3,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	UnixMs uint64 `protobuf:"varint,3,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	// latest_unix_ms is the latest time that a correct clock could show. Without unix_ms, it is a
+	// cautious estimate, or 0 if there is none (level 13).
+	LatestUnixMs  uint64 `protobuf:"varint,4,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4795,6 +4808,13 @@ func (x *Entry) GetUnixMs() uint64 {
 	return 0
 }
 
+func (x *Entry) GetLatestUnixMs() uint64 {
+	if x != nil {
+		return x.LatestUnixMs
+	}
+	return 0
+}
+
 // Command is one step of the state machine.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4844,7 +4864,10 @@ type Command struct {
 	Fingerprint []byte `protobuf:"bytes,8,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// token is the ID of the caller's API token, or 0 if the receiving member requires none. The
 	// state machine authorizes the command when applying it.
-	Token         uint64 `protobuf:"varint,9,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,9,opt,name=token,proto3" json:"token,omitempty"`
+	// real_time gives the TTLs that op starts a deadline in real time, except those with ttl_pauses
+	// (level 13).
+	RealTime      bool `protobuf:"varint,10,opt,name=real_time,json=realTime,proto3" json:"real_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5203,6 +5226,13 @@ func (x *Command) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *Command) GetRealTime() bool {
+	if x != nil {
+		return x.RealTime
+	}
+	return false
 }
 
 type isCommand_Command interface {
@@ -8595,7 +8625,11 @@ type SnapshotLease struct {
 	// dated means that deadline_ms is a Unix time (format 7).
 	Dated bool `protobuf:"varint,9,opt,name=dated,proto3" json:"dated,omitempty"`
 	// urgent marks a job's visibility timeout or a follower's TTL, which waits for no other TTL (format 8).
-	Urgent        bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// real_ms is the Unix time at which a real-time TTL ends. provisional means that it was set while
+	// the time was unknown (format 10).
+	RealMs        uint64 `protobuf:"varint,11,opt,name=real_ms,json=realMs,proto3" json:"real_ms,omitempty"`
+	Provisional   bool   `protobuf:"varint,12,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8696,6 +8730,20 @@ func (x *SnapshotLease) GetDated() bool {
 func (x *SnapshotLease) GetUrgent() bool {
 	if x != nil {
 		return x.Urgent
+	}
+	return false
+}
+
+func (x *SnapshotLease) GetRealMs() uint64 {
+	if x != nil {
+		return x.RealMs
+	}
+	return 0
+}
+
+func (x *SnapshotLease) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
 	}
 	return false
 }
@@ -11001,8 +11049,9 @@ type ReadIndexReply struct {
 	Index uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// problem is set if the member is not the leader or could not confirm its leadership.
 	Problem *Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
-	// unix_ms is as in Entry.
+	// unix_ms and latest_unix_ms are as in Entry.
 	UnixMs        uint64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	LatestUnixMs  uint64 `protobuf:"varint,5,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11061,6 +11110,13 @@ func (x *ReadIndexReply) GetProblem() *Problem {
 func (x *ReadIndexReply) GetUnixMs() uint64 {
 	if x != nil {
 		return x.UnixMs
+	}
+	return 0
+}
+
+func (x *ReadIndexReply) GetLatestUnixMs() uint64 {
+	if x != nil {
+		return x.LatestUnixMs
 	}
 	return 0
 }
@@ -12666,7 +12722,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03job\x18\n" +
 	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
 	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
-	"\x02op\"\xad\x02\n" +
+	"\x02op\"\xcc\x02\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -12680,7 +12736,9 @@ const file_trivet_proto_rawDesc = "" +
 	"keep_lease\x18\b \x01(\bR\tkeepLease\x12\"\n" +
 	"\rexpires_at_ms\x18\t \x01(\x04R\vexpiresAtMs\x12\x1c\n" +
 	"\tevictable\x18\n" +
-	" \x01(\bR\tevictable\"\x98\x01\n" +
+	" \x01(\bR\tevictable\x12\x1d\n" +
+	"\n" +
+	"ttl_pauses\x18\v \x01(\bR\tttlPauses\"\x98\x01\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x12\x12\n" +
@@ -12987,11 +13045,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x1a\n" +
 	"\bprefixes\x18\x05 \x03(\fR\bprefixes\x12\x14\n" +
-	"\x05check\x18\x06 \x01(\tR\x05check\"k\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\"\x91\x01\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
 	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\x12\x17\n" +
-	"\aunix_ms\x18\x03 \x01(\x04R\x06unixMs\"\x99\x0f\n" +
+	"\aunix_ms\x18\x03 \x01(\x04R\x06unixMs\x12$\n" +
+	"\x0elatest_unix_ms\x18\x04 \x01(\x04R\flatestUnixMs\"\xb6\x0f\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -13035,7 +13094,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06guards\x18\x06 \x03(\v2\x10.trivet.v1.GuardR\x06guards\x12'\n" +
 	"\x0fidempotency_key\x18\a \x01(\fR\x0eidempotencyKey\x12 \n" +
 	"\vfingerprint\x18\b \x01(\fR\vfingerprint\x12\x14\n" +
-	"\x05token\x18\t \x01(\x04R\x05tokenB\t\n" +
+	"\x05token\x18\t \x01(\x04R\x05token\x12\x1b\n" +
+	"\treal_time\x18\n" +
+	" \x01(\bR\brealTimeB\t\n" +
 	"\acommand\"c\n" +
 	"\x05Guard\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\fR\x04lock\x12\x14\n" +
@@ -13307,7 +13368,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aevicted\x18\v \x01(\bR\aevicted\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
-	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xeb\x01\n" +
+	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xa6\x02\n" +
 	"\rSnapshotLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1f\n" +
@@ -13320,7 +13381,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05delay\x18\b \x01(\bR\x05delay\x12\x14\n" +
 	"\x05dated\x18\t \x01(\bR\x05dated\x12\x16\n" +
 	"\x06urgent\x18\n" +
-	" \x01(\bR\x06urgent\"\xc6\x02\n" +
+	" \x01(\bR\x06urgent\x12\x17\n" +
+	"\areal_ms\x18\v \x01(\x04R\x06realMs\x12 \n" +
+	"\vprovisional\x18\f \x01(\bR\vprovisional\"\xc6\x02\n" +
 	"\rSnapshotIndex\x12(\n" +
 	"\x04spec\x18\x01 \x01(\v2\x14.trivet.v1.IndexSpecR\x04spec\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.trivet.v1.SnapshotIndex.StateR\x05state\x12\x16\n" +
@@ -13535,12 +13598,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\"&\n" +
 	"\x10ReadIndexRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"\x81\x01\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\xa7\x01\n" +
 	"\x0eReadIndexReply\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12,\n" +
 	"\aproblem\x18\x03 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12\x17\n" +
-	"\aunix_ms\x18\x04 \x01(\x04R\x06unixMs\"$\n" +
+	"\aunix_ms\x18\x04 \x01(\x04R\x06unixMs\x12$\n" +
+	"\x0elatest_unix_ms\x18\x05 \x01(\x04R\flatestUnixMs\"$\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"\"\n" +
 	"\fConfirmReply\x12\x12\n" +

@@ -469,6 +469,16 @@ func (m *PutOp) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TtlPauses {
+		i--
+		if m.TtlPauses {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Evictable {
 		i--
 		if m.Evictable {
@@ -3683,6 +3693,11 @@ func (m *Entry) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LatestUnixMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LatestUnixMs))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.UnixMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UnixMs))
 		i--
@@ -3746,6 +3761,16 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			return 0, err
 		}
 		i -= size
+	}
+	if m.RealTime {
+		i--
+		if m.RealTime {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
 	}
 	if m.Token != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Token))
@@ -7523,6 +7548,21 @@ func (m *SnapshotLease) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Provisional {
+		i--
+		if m.Provisional {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x60
+	}
+	if m.RealMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RealMs))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Urgent {
 		i--
 		if m.Urgent {
@@ -9955,6 +9995,11 @@ func (m *ReadIndexReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LatestUnixMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LatestUnixMs))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.UnixMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UnixMs))
 		i--
@@ -11670,6 +11715,9 @@ func (m *PutOp) SizeVT() (n int) {
 	if m.Evictable {
 		n += 2
 	}
+	if m.TtlPauses {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -12981,6 +13029,9 @@ func (m *Entry) SizeVT() (n int) {
 	if m.UnixMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.UnixMs))
 	}
+	if m.LatestUnixMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LatestUnixMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -13019,6 +13070,9 @@ func (m *Command) SizeVT() (n int) {
 	}
 	if m.Token != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Token))
+	}
+	if m.RealTime {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -14676,6 +14730,12 @@ func (m *SnapshotLease) SizeVT() (n int) {
 	if m.Urgent {
 		n += 2
 	}
+	if m.RealMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RealMs))
+	}
+	if m.Provisional {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -15711,6 +15771,9 @@ func (m *ReadIndexReply) SizeVT() (n int) {
 	}
 	if m.UnixMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.UnixMs))
+	}
+	if m.LatestUnixMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LatestUnixMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -17396,6 +17459,26 @@ func (m *PutOp) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.Evictable = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TtlPauses", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.TtlPauses = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -25172,6 +25255,25 @@ func (m *Entry) unmarshalVT(dAtA []byte, depth int) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LatestUnixMs", wireType)
+			}
+			m.LatestUnixMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LatestUnixMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -25490,6 +25592,26 @@ func (m *Command) unmarshalVT(dAtA []byte, depth int) error {
 					break
 				}
 			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RealTime", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.RealTime = bool(v != 0)
 		case 16:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field LeaseGrant", wireType)
@@ -34053,6 +34175,45 @@ func (m *SnapshotLease) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.Urgent = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RealMs", wireType)
+			}
+			m.RealMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RealMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Provisional", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Provisional = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -40066,6 +40227,25 @@ func (m *ReadIndexReply) unmarshalVT(dAtA []byte, depth int) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.UnixMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LatestUnixMs", wireType)
+			}
+			m.LatestUnixMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LatestUnixMs |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -20,6 +20,9 @@ func leaseInfo(l store.LeaseInfo) apijson.LeaseInfo {
 	if l.ExpiresAtMS != 0 {
 		info.ExpiresAt = time.UnixMilli(int64(l.ExpiresAtMS)).UTC()
 	}
+	if l.DeadlineMS != 0 {
+		info.Deadline = time.UnixMilli(int64(l.DeadlineMS)).UTC()
+	}
 	if l.Lock != "" {
 		info.Lock, info.Lock64 = apijson.Split(l.Lock)
 	}

@@ -85,13 +85,16 @@ func (w *Writer) ProtoPage(v *store.View, rq *request.Range) {
 	w.Buf.B = protoout.Content(w.Buf.B, pageCheck, rq.CheckOf(v, next).Check())
 }
 
-// InsertExpiry adds the fields expires_at and ttl to the JSON object at the end of b. It does nothing if unixMS
-// is 0.
-func InsertExpiry(b []byte, unixMS, ttlMS uint64) []byte {
+// InsertExpiry adds the fields expires_at and ttl to the JSON object at the end of b, and deadline unless
+// deadlineMS is 0. It does nothing if unixMS is 0.
+func InsertExpiry(b []byte, unixMS, ttlMS, deadlineMS uint64) []byte {
 	if unixMS == 0 {
 		return b
 	}
 	b = AppendText(append(b[:len(b)-1], ','), "expires_at", units.FormatDeadline(unixMS))
+	if deadlineMS != 0 {
+		b = AppendText(append(b, ','), "deadline", units.FormatDeadline(deadlineMS))
+	}
 	return append(AppendDuration(b, `,"ttl":`, ttlMS), '}')
 }
 

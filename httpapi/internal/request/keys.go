@@ -29,8 +29,14 @@ func Put(put *trivetpb.PutOp, q *Query, h http.Header) (p *trivetpb.Problem) {
 	if put.ExpiresAtMs, p = q.deadline("expires_at"); p != nil {
 		return p
 	}
-	if put.ExpiresAtMs != 0 && (put.KeepLease || q.Has("lease", "ttl")) {
-		return Invalid("expires_at cannot be used with lease, ttl or keep_lease")
+	if put.ExpiresAtMs != 0 && (put.KeepLease || q.Has("lease")) {
+		return Invalid("expires_at cannot be used with lease or keep_lease")
+	}
+	if put.TtlPauses, p = q.Bool("ttl_pauses"); p != nil {
+		return p
+	}
+	if put.TtlPauses && (put.TtlMs == 0 || put.ExpiresAtMs != 0) {
+		return Invalid("ttl_pauses needs a ttl, and cannot be used with expires_at")
 	}
 	if put.Evictable, p = q.Bool("evictable"); p != nil {
 		return p

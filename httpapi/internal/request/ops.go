@@ -48,6 +48,7 @@ const (
 	fieldKeepLease
 	fieldKeepValue
 	fieldEvictable
+	fieldTTLPauses
 	fieldExpiresAt
 	fieldMin
 	fieldMax
@@ -78,7 +79,7 @@ var opFields = []string{
 	fieldAll: "all", fieldSort: "sort", fieldOrder: "order", fieldRevision: "revision",
 	fieldMinModRevision: "min_mod_revision", fieldMaxModRevision: "max_mod_revision",
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
-	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldKeepValue: "keep_value", fieldEvictable: "evictable", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
+	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldKeepValue: "keep_value", fieldEvictable: "evictable", fieldTTLPauses: "ttl_pauses", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
 	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund", fieldUnique: "unique",
 	fieldReplace: "replace", fieldIndex: "index", fieldQuery: "query",
@@ -98,7 +99,7 @@ var (
 
 // opForms has the fields of each kind of operation.
 var opForms = map[string]strictjson.FieldSet{
-	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldKeepValue, fieldEvictable, fieldPrev) | keyFields | valueFields | batchOnly,
+	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldTTLPauses, fieldExpiresAt, fieldKeepLease, fieldKeepValue, fieldEvictable, fieldPrev) | keyFields | valueFields | batchOnly,
 	"delete": strictjson.Fields(fieldOp, fieldPrev, fieldAll) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | itemOptionFields,
@@ -125,6 +126,7 @@ type opValues struct {
 	ifMatch                      uint64
 	prev, ifNoneMatch, keepLease bool
 	keepValue, evictable         bool
+	ttlPauses                    bool
 	json                         []byte
 	min, max                     *int64
 	increments                   []*trivetpb.Increment
@@ -209,6 +211,8 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		v.keepValue, err = d.Bool()
 	case fieldEvictable:
 		v.evictable, err = d.Bool()
+	case fieldTTLPauses:
+		v.ttlPauses, err = d.Bool()
 	case fieldMin:
 		v.min, err = d.bound()
 	case fieldMax:
@@ -379,6 +383,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 	}{}
 	m.put.Key, m.put.Value, m.put.Lease, m.put.TtlMs, m.put.Prev, m.put.Precondition = key, value, v.lease, v.ttlMS, v.prev, pre
 	m.put.KeepValue, m.put.KeepLease, m.put.ExpiresAtMs, m.put.Evictable = v.keepValue, v.keepLease, v.expiresAtMS, v.evictable
+	m.put.TtlPauses = v.ttlPauses
 	m.opPut.Put, m.op.Op = &m.put, &m.opPut
 	return &m.op, wrong
 }

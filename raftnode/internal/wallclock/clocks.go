@@ -18,9 +18,17 @@ const (
 type Clocks struct {
 	mu       sync.Mutex
 	readings map[string]reading
+	// wasKnown is set once Read has had a majority of the clocks.
+	wasKnown bool
 }
 
-type reading struct{ wall, arrived time.Time }
+type reading struct {
+	wall, arrived time.Time
+	// roundTrip is how far the peer's clock may have advanced before the reading arrived.
+	roundTrip time.Duration
+	// doubted is set if a later reading suggests that this host was frozen, which makes this one too early.
+	doubted bool
+}
 
 func (r reading) at(now time.Time) (wall time.Time, valid bool) {
 	age := now.Sub(r.arrived)
@@ -38,26 +46,58 @@ func (c *Clocks) Observe(id string, wall time.Time, roundTrip time.Duration) {
 	if c.readings == nil {
 		c.readings = map[string]reading{}
 	}
-	c.readings[id] = reading{wall, now}
+	if estimate, _ := old.at(now); !old.arrived.IsZero() && wall.Sub(estimate)-old.roundTrip > maxStep {
+		for other, r := range c.readings { // either that clock has jumped, or both of this host's clocks stood still
+			r.doubted = true
+			c.readings[other] = r
+		}
+	}
+	c.readings[id] = reading{wall: wall, arrived: now, roundTrip: roundTrip}
 }
 
-// Majority returns the Unix time in milliseconds that a majority of the voters has reached, or 0 if too
-// few clocks are known. own is the wall clock of the member self.
-func (c *Clocks) Majority(voters []string, self string, own time.Time) uint64 {
+// Read returns two Unix times in milliseconds, between which the true time lies if fewer than a majority of the
+// voters have a wrong clock. own is the wall clock of the member self.
+//
+// majority is the time that a majority of the voters has reached, or 0 if too few clocks are known. latest is
+// the time that a majority has not passed. Without enough recent readings, it is the latest time that any clock
+// suggests, however old its reading, or 0 if the only evidence is the member's own clock.
+func (c *Clocks) Read(voters []string, self string, own time.Time) (majority, latest uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, known := time.Now(), make([]int64, 0, 9)
+	now, lower, upper := time.Now(), make([]int64, 0, 9), make([]int64, 0, 9)
 	for _, id := range voters {
+		r := c.readings[id]
+		wall, valid := r.at(now)
 		if id == self {
-			known = append(known, own.UnixMilli())
-		} else if wall, valid := c.readings[id].at(now); valid {
-			known = append(known, wall.UnixMilli())
+			r, wall, valid = reading{}, own, true
+		}
+		if valid {
+			lower = append(lower, wall.UnixMilli())
+		}
+		if valid && !r.doubted {
+			upper = append(upper, ceilMS(wall.Add(r.roundTrip)))
 		}
 	}
 	quorum := len(voters)/2 + 1
-	if len(known) < quorum {
-		return 0
+	if len(lower) >= quorum {
+		slices.Sort(lower)
+		majority, c.wasKnown = uint64(max(lower[len(lower)-quorum], 1)), true
 	}
-	slices.Sort(known)
-	return uint64(max(known[len(known)-quorum], 1))
+	if len(upper) >= quorum {
+		slices.Sort(upper)
+		return majority, max(uint64(max(upper[quorum-1], 1)), majority)
+	}
+	if !c.wasKnown && len(c.readings) == 0 {
+		return 0, 0
+	}
+	highest := max(ceilMS(own), 1)
+	for _, id := range voters {
+		if r, ok := c.readings[id]; ok {
+			wall, _ := r.at(now)
+			highest = max(highest, ceilMS(wall.Add(r.roundTrip)))
+		}
+	}
+	return majority, uint64(highest)
 }
+
+func ceilMS(t time.Time) int64 { return t.Add(time.Millisecond - 1).UnixMilli() }

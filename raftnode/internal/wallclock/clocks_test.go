@@ -11,7 +11,10 @@ import (
 func TestMajorityIsTheTimeThatMostVotersHaveReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Clocks
-		majority := func() uint64 { return c.Majority([]string{"a", "b", "c"}, "a", time.Now().Add(time.Hour)) }
+		majority := func() uint64 {
+			ms, _ := c.Read([]string{"a", "b", "c"}, "a", time.Now().Add(time.Hour))
+			return ms
+		}
 		c.Observe("replica", time.Now(), 0)
 		require.Zero(t, majority())
 		c.Observe("b", time.Now(), 0)

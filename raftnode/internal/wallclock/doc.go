@@ -1,5 +1,6 @@
-// Package wallclock estimates the latest time that the wall clocks of a majority of voters have reached.
+// Package wallclock bounds the true time by the wall clocks of a majority of voters.
 //
-// A peer's reading is taken before it arrives, and is advanced by the local monotonic clock, so the
-// estimate errs on the early side. A minority of clocks that are ahead has no effect.
+// A peer's reading is taken before it arrives, and is advanced by the local monotonic clock, so it errs on the
+// early side, by at most its round trip. The lower bound uses the readings as they are, and the upper bound adds
+// their round trips. A minority of wrong clocks can widen the interval, but cannot move it off the true time.
 package wallclock

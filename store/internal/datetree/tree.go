@@ -4,6 +4,7 @@ package datetree
 
 import (
 	"iter"
+	"math"
 	"math/rand/v2"
 	"strings"
 )
@@ -51,6 +52,52 @@ func (t *Tree) Insert(key string, d Date) {
 	}
 	added.left, added.right = (*link).split(key)
 	*link = added.update()
+}
+
+// Update changes the date of a key, which must be present. It does not change the tree's shape.
+func (t *Tree) Update(key string, d Date) { t.root.set(key, d) }
+
+// set changes a key's date in a subtree, and reports whether the subtree's earliest deadline has changed.
+func (n *node) set(key string, d Date) bool {
+	old := n.date.Deadline
+	switch strings.Compare(key, n.key) {
+	case -1:
+		if !n.left.set(key, d) {
+			return false
+		}
+	case +1:
+		if !n.right.set(key, d) {
+			return false
+		}
+	default:
+		if n.date = d; min(old, d.Deadline) > n.earliest {
+			return false
+		}
+	}
+	before := n.earliest
+	return n.update().earliest != before
+}
+
+// Earliest returns the earliest deadline, or math.MaxUint64 if the tree is empty.
+func (t *Tree) Earliest() uint64 {
+	if t.root == nil {
+		return math.MaxUint64
+	}
+	return t.root.earliest
+}
+
+// First returns the date of the lowest key among those with the earliest deadline. The tree must not be empty.
+func (t *Tree) First() Date {
+	for n := t.root; ; {
+		switch {
+		case n.left != nil && n.left.earliest == n.earliest:
+			n = n.left
+		case n.date.Deadline == n.earliest:
+			return n.date
+		default:
+			n = n.right
+		}
+	}
 }
 
 // Delete removes a key, if it is present.
