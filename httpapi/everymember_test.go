@@ -188,11 +188,13 @@ func replay(t *testing.T, script []string, viaFollower func(step int) bool) (res
 var (
 	timeLeft = regexp.MustCompile(`(Trivet-Remaining: |_ms":|"(?:remaining|age|for)":")([\d.hms]+)`)
 	byID     = regexp.MustCompile(`(\{"(lease|session)":#[^}]*\},?)+`)
+	deadline = regexp.MustCompile(`("deadline":"[^"]*:)[\d.]+Z`)
 	randomID = regexp.MustCompile(`\b[\da-f]{10,}\b`)
 )
 
 // withoutChance rounds times to minutes, and removes random IDs and the order that depends on them.
 func withoutChance(response string) string {
+	response = deadline.ReplaceAllString(response, "$1")
 	response = timeLeft.ReplaceAllStringFunc(response, func(field string) string {
 		m := timeLeft.FindStringSubmatch(field)
 		d, err := time.ParseDuration(m[2])

@@ -37,8 +37,9 @@ func TestResponsesReportAKeysRemainingTTL(t *testing.T) {
 		{"POST /v1/batch", `{"ops":[{"op":"get","key":"n"}]}`, "BatchResult", 50_000},
 		{"POST /v1/batch", `{"ops":[{"op":"put","key":"b","value":"","ttl":"3s"}]}`, "BatchResult", 3_000},
 		{"POST /v1/batch", `{"ops":[{"op":"patch","key":"doc","add":[{"field":"/n","delta":1,"max":1}]}]}`, "BatchResult", 50_000},
-		{"POST /v1/kv/forever?add=1&ttl=60s", "", "AddResult", 0},
+		{"POST /v1/kv/forever?add=1", "", "AddResult", 0},
 		{"POST /v1/kv/forever?add=1&max=1", "", "Problem", 0},
+		{"POST /v1/kv/forever?add=1&ttl=60s", "", "AddResult", 60_000},
 		{"PUT /v1/kv/new", "", "PutResult", 0},
 	} {
 		method, target, _ := strings.Cut(c.request, " ")

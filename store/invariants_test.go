@@ -19,7 +19,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	})
 	var rest uint64
 	dues := map[*due]uint64{}
-	var locks, dates, datedKeys int
+	var locks, dates, datedKeys, realKeys, provisional int
 	btreeOf(st.leases.m).Scan(func(id uint64, l lease) bool {
 		require.Equal(t, len(keys[id]), l.run.keys.Len(), "lease %d", id)
 		if len(keys[id]) > 0 {
@@ -33,6 +33,16 @@ func requireRestSound(t require.TestingT, st *state) {
 			require.True(t, ok && held.lease == id, "lease %d and the lock %q", id, l.lock)
 		}
 		rest += l.hash(id)
+		for _, key := range l.run.keys.all() {
+			if d, ok := st.real.keys.Get(key); ok || l.real() {
+				require.Equal(t, datetree.Date{Deadline: l.realMS, Lease: id}, d, "real-time deadline of %q", key)
+				realKeys++
+			}
+		}
+		if _, ok := btreeOf(&st.real.provisional).Get(id); ok || l.provisional {
+			require.True(t, ok && l.provisional, "provisional deadline of lease %d", id)
+			provisional++
+		}
 		if !l.dated {
 			dues[&l.run.due] = l.deadlineMS
 			return true
@@ -50,6 +60,9 @@ func requireRestSound(t require.TestingT, st *state) {
 	require.Equal(t, st.locks.len(), locks)
 	require.Len(t, st.dates.of, dates)
 	require.Len(t, slices.Collect(st.datedKeys.Due("", "", never)), datedKeys)
+	require.Len(t, slices.Collect(st.real.keys.Due("", "", never)), realKeys)
+	require.Equal(t, realKeys, st.totals.realKeys)
+	require.Equal(t, provisional, btreeOf(&st.real.provisional).Len())
 	queued := 0
 	btreeOf(st.locks.m).Scan(func(name string, l lock) bool {
 		rest += l.hash(name)

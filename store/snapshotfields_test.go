@@ -54,6 +54,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"jobKey":           "scratch space",
 			"dates":            "the deadlines of dated leases",
 			"datedKeys":        "their keys",
+			"real":             "the leases with a real-time deadline, and their keys",
 			"retired":          "of Views, no state",
 			"pins":             "open Views, no state",
 			"watches":          "who watches, no state",
@@ -82,7 +83,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
 		{reflect.TypeFor[Capacity](), "QuotaBytes HistoryBytes MemoryBytes DiskBytes Automatic DiskFull LimitedBy", nil},
-		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay dated urgent owner", map[string]string{
+		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay dated urgent owner realMS provisional", map[string]string{
 			"run": "see leaseRun", "instance": "of the instance that has the lease",
 		}},
 		{reflect.TypeFor[pool](), "name id settings balanceMS balancing parts instances", map[string]string{
@@ -135,7 +136,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), fullLevel12(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
+	for _, s := range []*Store{fullStore(t), fullLevel12(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), withRealTTLs(t), recoveredStore(t),
 		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), withStrictIndex(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)

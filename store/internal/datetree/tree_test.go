@@ -31,14 +31,21 @@ func TestTreeAgreesWithAMap(t *testing.T) {
 		got, ok := tree.Get(key)
 		require.Equal(t, model[key], got)
 		require.Equal(t, got != Date{}, ok)
-		if ok || r.IntN(8) == 0 {
+		if ok && r.IntN(2) == 0 {
+			model[key] = Date{1 + r.Uint64N(50), lease}
+			tree.Update(key, model[key])
+		} else if ok || r.IntN(8) == 0 {
 			tree.Delete(key)
 			delete(model, key)
 		} else {
 			model[key] = Date{1 + r.Uint64N(50), lease}
 			tree.Insert(key, model[key])
 		}
-		verify(t, tree.root, math.MaxUint64)
+		require.Equal(t, verify(t, tree.root, math.MaxUint64), tree.Earliest())
+		for first := range tree.Due("", "", tree.Earliest()) {
+			require.Equal(t, model[first], tree.First())
+			break
+		}
 
 		start, end, now := anyKey(), anyKey(), r.Uint64N(52)
 		var want []string
