@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
@@ -40,4 +41,20 @@ func TestAPutCanMarkAKeyWithoutSendingItsValue(t *testing.T) {
 	require.Equal(t, []int{400, 400, 200}, []int{mark(`"keep_value":false`), mark(`"keep_value":true,"value":""`), mark(`"keep_value":true`)})
 	got := d.do("GET", "/v1/kv/a", "")
 	require.Equal(t, []string{"kept", "true"}, []string{got.body, got.header.Get("Trivet-Evictable")})
+}
+
+func TestEveryKindOfGetIsReportedAndNoListing(t *testing.T) {
+	n := newSoloNode()
+	d, json := openDoor(t, n, Config{}), "Content-Type: application/json"
+	require.Equal(t, 200, d.do("PUT", "/v1/quotas?prefix=c/", `{"limit_bytes":1000}`, json).status)
+	for _, key := range []string{"get", "batch", "mixed", "txn", "listed", "newest"} {
+		require.Equal(t, 201, d.do("PUT", "/v1/kv/c/"+key+"?evictable=true", "1").status)
+	}
+	require.Nil(t, n.Store().NextReadReport())
+	d.do("GET", "/v1/kv/c/get", "")
+	d.do("POST", "/v1/batch", `{"ops":[{"op":"get","key":"c/batch"}]}`, json)
+	d.do("POST", "/v1/batch", `{"ops":[{"op":"get","key":"c/mixed"},{"op":"range","prefix":"c/"}]}`, json)
+	d.do("POST", "/v1/txn", `{"then":[{"op":"get","key":"c/txn"}]}`, json)
+	d.do("GET", "/v1/kv?prefix=c/", "")
+	require.Equal(t, "c/batch c/get c/mixed c/txn", string(bytes.Join(n.Store().NextReadReport().GetReadReport().GetKeys(), []byte(" "))))
 }

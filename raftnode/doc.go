@@ -33,6 +33,7 @@
 //	statecheck       comparing state hashes between members
 //	capacity         the quota, the history limit, and members that are too small
 //	diskguard        the disk budget, and when snapshots are taken
+//	readreport       reporting the reads of evictable keys
 //
 // # Other internal packages
 //

@@ -105,6 +105,12 @@ func (m member) ProposeCapacity(lead *groupcommit.Leadership, c store.Capacity) 
 	return m.n.proposeSettings(lead, settings)
 }
 
+func (m member) DisksFull() bool { return m.n.disksFull.Load() }
+
+func (m member) Propose(ctx context.Context, c *trivetpb.Command) {
+	_, _ = m.n.Propose(ctx, []*trivetpb.Command{c})
+}
+
 func (m member) Diverge(err error) {
 	m.n.counters.diverged.Store(true) // set before failing, so that no read is served in between
 	m.n.fail(err)

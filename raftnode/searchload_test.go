@@ -81,6 +81,9 @@ func (r *search) writeSteadily(ctx context.Context) {
 func (r *search) sendCommands(ctx context.Context) {
 	g := &commandSource{rnd: newRandom(int64(r.seed))}
 	r.openLoop(ctx, g.rnd, 250*time.Millisecond, func(n *Node) {
+		for range 4 { // the member reports these reads by itself
+			n.store.Get(fmt.Append(nil, "cache/", g.rnd.Intn(32)))
+		}
 		all := g.all()
 		next := func() *trivetpb.Command { return oneOf(g.rnd, all...) }
 		commands := slices.DeleteFunc([]*trivetpb.Command{next(), next(), next(), next(), g.cacheCommand()}, func(c *trivetpb.Command) bool {
@@ -183,6 +186,7 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.IndexDrop{Name: "docs"},
 		&trivetpb.QuotaSet{Prefix: docs.Start, LimitBytes: uint64(g.rnd.Intn(3) << 10)},
 		&trivetpb.RestoreAbort{Upload: 1},
+		&trivetpb.ReadReport{Keys: [][]byte{key, fmt.Append(nil, "cache/", g.rnd.Intn(32))}},
 	} {
 		commands = append(commands, wrapIn(new(trivetpb.Command), m))
 	}

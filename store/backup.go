@@ -113,7 +113,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		st.tree.AddLast(last)
 		st.table.Expect(last)
 		if v.Evictable() {
-			st.addEvictable(last, v)
+			st.loadEvictable(last, in.lastRead)
 		}
 		st.totals.keys++
 		st.totals.bytes += itemBytes(last.Key(), v)

@@ -15,7 +15,7 @@ import (
 // walkedBy applies a valid operation, and returns how many keys it visited. The store must not be used
 // afterwards.
 func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
-	a := applier{state: s.state, memory: new(resultMemory), budget: new(budget)}
+	a := applier{state: s.state, store: s, memory: new(resultMemory), budget: new(budget)}
 	a.begin()
 	p := a.op(op, &trivetpb.Result{})
 	return a.budget.walked, p

@@ -139,7 +139,7 @@ func TestViewIgnoresAWriteBeforeAndAfterItIsUndone(t *testing.T) {
 	do(t, s, putOp("a", "1"), putOp("b", "1"))
 	do(t, s, putOp("a", "2"))
 	v := view(t, s, 0)
-	a := applier{state: s.state, mark: s.state.history.changes.n, before: s.state.totals}
+	a := applier{state: s.state, store: s, mark: s.state.history.changes.n, before: s.state.totals}
 	c := a.table.Find("a")
 	caught := a.write("a", c, []byte("undone"), 0)
 	a.erase(a.table.Find("b"), a.table.Find("b").Newest())

@@ -44,6 +44,7 @@ func everyCommand() map[string]*trivetpb.Command {
 		"pool_release":       releaseAll("b", OwnershipInfo{Token: 1}),
 		"token_create":       createToken("svc", 1),
 		"token_revoke":       revokeToken(1),
+		"read_report":        readReport("a"),
 		"token_use":          useToken(1, "n4"),
 	}
 }

@@ -30,7 +30,7 @@
 //   - Queues: queue.go, queueops.go and queuewait.go.
 //   - Indexes: index.go, indexbuild.go, indexread.go, indexstale.go and indexsnapshot.go.
 //   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
-//   - Eviction: evict.go and evictable.go.
+//   - Eviction: evict.go, evictorder.go and evictable.go; lastread.go and readtracker.go for the reads that delay it.
 //   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and dated.go.
 //   - Bounds on work: work.go, background.go and, for old log entries, fixedsteps.go.
 //   - Exactly-once writes: session.go, resultcache.go and identity.go.

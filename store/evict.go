@@ -15,7 +15,7 @@ import (
 // evicts no more than it adds, which keeps its work in proportion to its size. Background work evicts any other
 // excess, such as after a quota was lowered.
 //
-// The victim is the oldest write of the size class that holds the most bytes (docs/design/eviction.md).
+// evictorder.go chooses the victims, and docs/design/eviction.md gives the reasons.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -23,8 +23,8 @@ const (
 	evictableShare = 4
 	// evictableWork is for adding a key to the order or removing it, and rangeWork for searching one range of it.
 	evictableWork, rangeWork = 32, 8
-	// rangesPerWork is how many ranges one unit of work compares the oldest keys of.
-	rangesPerWork = 8
+	// victimWork is the least work of choosing and evicting a key.
+	victimWork = rangeWork + keyWork + evictableWork
 )
 
 // scope describes a limit: its keys, and whether it counts their TTLs and their index entries.
@@ -127,8 +127,7 @@ func (q PrefixQuota) hasExcess() bool { return q.UsedBytes > q.LimitBytes && q.E
 // evictExcess is the background step that evicts for the first limit that is exceeded. The store's quota comes
 // last, because meeting the others may be enough.
 func (a *applier) evictExcess(until uint64) {
-	if i := slices.IndexFunc(a.quotas, PrefixQuota.hasExcess); i >= 0 {
-		q := &a.quotas[i]
+	if q := a.firstQuota((*PrefixQuota).hasExcess); q != nil {
 		_, _ = a.evict(q.scope(), q.UsedBytes-q.LimitBytes, until)
 	} else if excess := a.shareExcess(); excess > 0 {
 		_, _ = a.evict(a.shareScope(), excess, until)
@@ -139,50 +138,49 @@ func (a *applier) evictExcess(until uint64) {
 }
 
 // evict evicts keys in a scope until it has freed the needed bytes, the command's work has reached until, or
-// only keys that the command has written are left. It returns the freed bytes. Without a bound in until, it
-// returns the problem of roomForEviction.
+// only keys that the command has written are left. It returns the freed bytes.
+//
+// A write passes never as until. It then gets the problem of roomForEviction, if any, and evicts nothing if that
+// cannot make it fit.
 func (a *applier) evict(in scope, needed, until uint64) (uint64, *trivetpb.Problem) {
-	ranges := in.ranges
-	var held [sizeClasses]uint64
-	for class := range held {
-		for _, r := range ranges {
-			held[class] += a.evictables.classes[class].Size(r).Bytes
-		}
+	if a.settings.Level < levelReads {
+		return a.evictFromLargestClass(in, needed, until)
 	}
-	a.meter(uint64(len(ranges)) * rangeWork)
+	var victims []*keyindex.Chain
+	if until == never {
+		var p *trivetpb.Problem
+		if victims, p = a.victimsOfWrite(in, needed); p != nil {
+			return 0, p
+		}
+	} else {
+		victims, _ = a.victims(in, needed, 1+beyond(until, a.budget.work)/victimWork)
+	}
 	var evicted agetree.Size
-	var candidates [sizeClasses][]*keyindex.Chain
-	for a.chargeFor(evicted) < needed && (a.budget.work < until || evicted.Bytes == 0) {
-		class := slices.Index(held[:], slices.Max(held[:]))
-		if held[class] == 0 {
+	for _, c := range victims {
+		if a.chargeFor(evicted) >= needed || a.budget.work >= until && evicted.Bytes > 0 {
 			break
-		}
-		if candidates[class] == nil {
-			candidates[class] = make([]*keyindex.Chain, len(ranges))
-			for i, r := range ranges {
-				candidates[class][i] = a.oldestEvictable(class, r)
-			}
-		}
-		c := a.nextVictim(class, ranges, candidates[class])
-		if c.Newest().Mod > a.revision { // a key changes at most once in a revision
-			held[class] = 0
-			continue
 		}
 		if until == never {
 			if p := a.roomForEviction(); p != nil {
 				return 0, p
 			}
 		}
-		size := evictableSize(c.Key(), c.Newest())
-		size.Leases *= bit(in.ttls)
-		evicted, held[class] = evicted.Plus(size), held[class]-size.Bytes
+		evicted = evicted.Plus(in.sizeOf(c))
 		a.eraseFor(keyindex.Evicted, c, c.Newest())
 		a.evicted++
 		if in.entries {
 			evicted.Bytes += a.unindexLastErased()
 		}
 	}
+	a.store.tracker.turnoverBytes += evicted.Bytes
 	return a.chargeFor(evicted), nil
+}
+
+// sizeOf returns what the limit counts for an evictable key, apart from its index entries.
+func (in scope) sizeOf(c *keyindex.Chain) agetree.Size {
+	size := evictableSize(c.Key(), c.Newest())
+	size.Leases *= bit(in.ttls)
+	return size
 }
 
 // roomForEviction counts one more key that an operation evicts. It returns a problem if the entry has no room for
@@ -194,29 +192,11 @@ func (a *applier) roomForEviction() *trivetpb.Problem {
 	if a.ranged++; a.ranged <= MaxDeleteKeys {
 		return nil
 	}
+	return tooManyEvictions()
+}
+
+func tooManyEvictions() *trivetpb.Problem {
 	p := problemf(trivetpb.Code_TOO_LARGE, "the write would delete or evict more than %d keys: split it", MaxDeleteKeys)
 	p.Limit = MaxDeleteKeys
 	return p
-}
-
-// nextVictim returns the oldest write of a class, which must have a key in the ranges. candidates has the oldest
-// write of each range, or nil. Only a range whose candidate was evicted is searched again.
-func (a *applier) nextVictim(class int, ranges []agetree.Range, candidates []*keyindex.Chain) (oldest *keyindex.Chain) {
-	a.meter(uint64(len(ranges)) / rangesPerWork)
-	for i, c := range candidates {
-		if c != nil && !c.Newest().Live() {
-			c = a.oldestEvictable(class, ranges[i])
-			candidates[i] = c
-		}
-		if c != nil && (oldest == nil || c.Newest().Mod < oldest.Newest().Mod) {
-			oldest = c
-		}
-	}
-	return oldest
-}
-
-// oldestEvictable returns the oldest write of a class in a range, or nil.
-func (a *applier) oldestEvictable(class int, r agetree.Range) *keyindex.Chain {
-	a.meter(rangeWork)
-	return a.evictables.classes[class].Oldest(r)
 }

@@ -76,6 +76,12 @@ func requireEvictablesSound(t require.TestingT, st *state) {
 	for class, size := range classes {
 		require.Equal(t, size, st.evictables.classes[class].Size(agetree.Range{}))
 	}
+	require.Equal(t, st.lastReads.len(), st.totals.lastReads)
+	btreeOf(st.lastReads.m).Scan(func(key string, revision uint64) bool {
+		v := st.table.Find(key).Newest()
+		require.True(t, v.Evictable() && v.Mod < revision && revision <= st.revision, "the last read of %q", key)
+		return true
+	})
 	for i, bytes := range underQuota {
 		require.Equal(t, bytes, st.quotas[i].EvictableBytes)
 	}
@@ -85,14 +91,27 @@ func TestEvictionMatchesItsRulesUnderPrefixQuotas(t *testing.T) {
 	const quota = 12_000
 	prefixes := []string{"a/", "a/b/", "c/"}
 	rapid.Check(t, func(t *rapid.T) {
-		s, limits := New(), map[string]uint64{}
+		s, limits, lastReads := New(), map[string]uint64{}, map[string]uint64{}
+		save := func() []byte {
+			v, _ := s.View(0)
+			defer v.Close()
+			var file bytes.Buffer
+			require.NoError(t, v.WriteSnapshot(&file))
+			return file.Bytes()
+		}
+		snapshot, log := save(), []*trivetpb.Command(nil)
 		run := func(c *trivetpb.Command) *trivetpb.Result {
+			log = append(log, c)
 			results, err := s.Apply(s.Index()+1, &trivetpb.Entry{Commands: []*trivetpb.Command{c}})
 			require.NoError(t, err)
 			requireSound(t, s, true)
 			return results[0]
 		}
-		run(settingsEntry(&trivetpb.Settings{Level: Level, QuotaBytes: quota}).Commands[0])
+		raise := func(t *rapid.T) {
+			run(settingsEntry(&trivetpb.Settings{Level: rapid.Uint64Range(levelEviction, Level).Draw(t, "level"), QuotaBytes: quota}).Commands[0])
+		}
+		raise(t)
+		keys := rapid.StringMatching(`(|a/|a/b/|b/|c/|d/)[0-5]`)
 		type limit struct {
 			bytes         uint64
 			match         func(string) bool
@@ -108,6 +127,9 @@ func TestEvictionMatchesItsRulesUnderPrefixQuotas(t *testing.T) {
 			for _, p := range sorted(limits) {
 				all = append(all, limit{limits[p], under(p), false})
 			}
+			if s.Level() >= levelReads {
+				slices.Reverse(all[1:])
+			}
 			return append(all, limit{quota, anyKey, false})
 		}
 		used := func(state map[string]Item, l limit) (bytes uint64) {
@@ -120,7 +142,7 @@ func TestEvictionMatchesItsRulesUnderPrefixQuotas(t *testing.T) {
 			before, revision := liveItems(s), s.Revision()
 			want := maps.Clone(before)
 			var puts []*trivetpb.Op
-			for _, key := range rapid.SliceOfNDistinct(rapid.StringMatching(`(|a/|a/b/|b/|c/|d/)[0-5]`), 1, 4, rapid.ID).Draw(t, "keys") {
+			for _, key := range rapid.SliceOfNDistinct(keys, 1, 4, rapid.ID).Draw(t, "keys") {
 				op := sizedPut(key, rapid.SampledFrom([]int{140, 255, 256, 700, 1024, 2500}).Draw(t, "bytes"))
 				op.GetPut().Evictable = rapid.IntRange(0, 3).Draw(t, "mark") > 0
 				puts, want[key] = append(puts, op), Item{Key: key, Value: op.GetPut().Value, ModRevision: revision + 1, Evictable: op.GetPut().Evictable}
@@ -128,7 +150,7 @@ func TestEvictionMatchesItsRulesUnderPrefixQuotas(t *testing.T) {
 			fits := true
 			for _, l := range limitsInOrder() {
 				needed := beyond(used(want, l), max(l.bytes, used(before, l)))
-				fits = fits && modelEvict(want, l.match, revision, needed) >= needed
+				fits = fits && modelOrder{s.Level(), revision, lastReads}.evict(want, l.match, needed) >= needed
 			}
 			if p := run(opCommand(txnOp(puts...))).Problem; fits {
 				require.Nil(t, p)
@@ -147,21 +169,50 @@ func TestEvictionMatchesItsRulesUnderPrefixQuotas(t *testing.T) {
 				}
 				run(quotaCommand(prefix, bytes))
 			},
+			"level": raise,
+			"report": func(t *rapid.T) {
+				before, revision := liveItems(s), s.Revision()
+				read := rapid.SliceOfN(rapid.OneOf(keys, rapid.SampledFrom(append(sorted(before), "none"))), 0, 4).Draw(t, "keys")
+				p := run(readReport(read...)).Problem
+				require.Equal(t, s.Level() < levelReads, p != nil)
+				require.Equal(t, []any{before, revision}, []any{liveItems(s), s.Revision()})
+				for _, key := range read {
+					lastReads[key] = revision * bit(p == nil) // a later write has a higher revision
+				}
+			},
 			"settle": func(t *rapid.T) {
 				for steps := 0; s.state.hasSteps(); steps++ {
 					require.Less(t, steps, 10)
+					want, all := liveItems(s), limitsInOrder()
+					for _, l := range slices.Concat(all[1:len(all)-1], all[:1], all[len(all)-1:]) {
+						if (modelOrder{s.Level(), s.Revision(), lastReads}).evict(want, l.match, beyond(used(want, l), l.bytes)) > 0 {
+							break
+						}
+					}
 					run(expire())
+					require.Equal(t, sorted(want), sorted(liveItems(s)))
 				}
 				for _, l := range limitsInOrder() {
 					require.True(t, used(liveItems(s), l) <= l.bytes || used(liveItems(s), limit{0, l.match, true}) == 0)
 				}
 			},
 			"reload": func(t *rapid.T) {
-				v, _ := s.View(0)
-				defer v.Close()
-				var file bytes.Buffer
-				require.NoError(t, v.WriteSnapshot(&file))
-				require.NoError(t, s.Restore(&file))
+				snapshot, log = save(), nil
+				require.NoError(t, s.Restore(bytes.NewReader(snapshot)))
+			},
+			"crash": func(t *rapid.T) {
+				before, replayed := s.Stats(), log
+				s, log = New(), nil
+				require.NoError(t, s.Restore(bytes.NewReader(snapshot)))
+				for _, c := range replayed {
+					run(c)
+				}
+				require.Equal(t, before, s.Stats())
+			},
+			"restore": func(t *rapid.T) {
+				for _, c := range uploadAll(1, save(), 1<<20) {
+					require.Nil(t, run(c).Problem)
+				}
 			},
 		})
 	})
@@ -267,7 +318,20 @@ func TestOneWriteEvictsALimitedNumberOfKeys(t *testing.T) {
 	}
 	require.Equal(t, trivetpb.Code_TOO_LARGE, do(t, s, txnOp(marks...)).Problem.GetCode())
 	require.EqualValues(t, 1, s.WorkStats().Evictions)
+	require.Less(t, s.Work(), uint64(MaxDeleteKeys*keyWork), "the write evicted keys before it was refused")
 	require.Nil(t, do(t, s, txnOp(marks[:4]...)).Problem)
+}
+
+func TestAWriteThatCannotFitEvictsNothingFirst(t *testing.T) {
+	const keys = 1000
+	s := storeAt(t, Level)
+	fine(t, s, 0, quotaCommand("a/", 200*keys))
+	for i := range keys {
+		do(t, s, marked(sizedPut(fmt.Sprint("a/", i), 200)))
+	}
+	refused(t, s, 0, trivetpb.Code_QUOTA_EXCEEDED, opCommand(sizedPut("a/large", 200*keys+1)))
+	require.Less(t, s.Work(), uint64(keys*keyWork))
+	fine(t, s, 0, opCommand(sizedPut("a/large", 200*keys)))
 }
 
 func TestEvictableKeysGiveWayToIndexesAndPools(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps the order and the totals of evictable keys, and evict.go decides when they are evicted. Both
-// are derived from the keys, so a snapshot holds only each version's mark.
+// are derived from the keys and their last reads (lastread.go).
 
 // sizeClasses is the number of size classes: below 256 bytes, below 1 KiB, and so on in powers of four. The last
 // has no upper bound.
@@ -48,13 +48,14 @@ func (a *applier) trackEvictable(c *keyindex.Chain, from, to *keyindex.Version) 
 	}
 	if to.Evictable() {
 		a.meter(evictableWork)
-		a.addEvictable(c, to)
+		a.addEvictable(c, to, lastUse(c.Key(), to, a.lastReads.m)) // an undo restores the last read
 	}
+	a.store.tracker.turnoverBytes += beyond(evictableBytes(c.Key(), to), evictableBytes(c.Key(), from))
 }
 
-func (st *state) addEvictable(c *keyindex.Chain, v *keyindex.Version) {
+func (st *state) addEvictable(c *keyindex.Chain, v *keyindex.Version, lastUse uint64) {
 	e, size := &st.evictables, evictableSize(c.Key(), v)
-	e.classes[sizeClass(size.Bytes)].Insert(c, v.Mod, size)
+	e.classes[sizeClass(size.Bytes)].Insert(c, lastUse, size)
 	e.all = e.all.Plus(size)
 	if !st.quotas.cover(c.Key()) {
 		e.shared = e.shared.Plus(size)

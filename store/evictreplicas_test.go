@@ -22,8 +22,10 @@ type cacheTraffic struct {
 
 func (g cacheTraffic) prefix() string { return []string{"a/", "a/b/", "b/", "c/"}[g.IntN(4)] }
 
+func (g cacheTraffic) key() string { return fmt.Sprint(g.prefix(), g.IntN(40)) }
+
 func (g cacheTraffic) op() *trivetpb.Op {
-	key := fmt.Sprint(g.prefix(), g.IntN(40))
+	key := g.key()
 	switch g.IntN(16) {
 	case 0:
 		return deleteRangeOp(key, key+"9")
@@ -61,6 +63,8 @@ func (g cacheTraffic) command(t *testing.T) *trivetpb.Command {
 		return []*trivetpb.Command{dropIndex("n"), createIndex(decimalIndex("n", false, "/n")), createIndex(decimalIndex("n", false, "/n"))}[g.IntN(3)]
 	case 2, 3:
 		return expire()
+	case 8, 9, 10:
+		return readReport(g.key(), g.key(), g.key(), g.key(), g.key(), g.key())
 	case 4, 5, 6, 7:
 		txn := txnOp(g.op(), g.op(), g.op())
 		if page, p := view(t, g.s, 0).Query("n", IndexQuery{Check: true, NoCount: true, Limit: 2}); p == nil {

@@ -11,7 +11,7 @@ const Together = keyindex.WarmKeys
 
 // Gets reads up to Together keys into items, all at the returned revision. The item of a missing key has
 // Version 0, and no item has its Key set. Values must not be modified, and keys are not retained. It is faster
-// than separate calls to Get, because the cache misses overlap.
+// than separate calls to Get, because the cache misses overlap. Like Get, it counts as a use of the keys.
 func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	var hashes [Together]uint64
 	var chains [Together]*keyindex.Chain
@@ -28,6 +28,11 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 			c = table.Find(keyString(key))
 		}
 		versions[i] = c.Newest()
+	}
+	if s.tracker.tracking() { // a loop of its own, so that the cache misses of the versions overlap
+		for i, key := range keys {
+			s.tracker.note(keyString(key), versions[i], s.state.lastReads.m)
+		}
 	}
 	revision = s.state.revision
 	s.mu.RUnlock()

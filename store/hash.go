@@ -26,6 +26,7 @@ const (
 	hashState     = 'S'
 	hashItem      = 'I'
 	hashEvictable = 'E' // an evictable item
+	hashLastRead  = 'e'
 	hashLease     = 'L'
 	hashRealTime  = 'r'
 	hashLock      = 'K'

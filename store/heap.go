@@ -59,8 +59,8 @@ func (in *snapshotReader) heapBytes() uint64 {
 	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
 }
 
-// otherHeapBytes covers leases other than TTLs, cached results, and the temporary memory for loading indexes
-// and groups.
+// otherHeapBytes covers leases other than TTLs, cached results, last reads, and the temporary memory for loading
+// indexes and groups.
 func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 	// sortHeapBytes is the memory that an index entry needs beyond its charge while the index is sorted. For
 	// one entry per key, the slack in itemOverheadBytes covers half of it.
@@ -73,7 +73,7 @@ func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 		sorted = append(sorted, x.count-min(x.count, t.keys)/2)
 	}
 	slices.Sort(sorted)
-	bytes := uint64(leases-t.ttls)*ttlHeapBytes + st.resultBytes + uint64(t.retries.groups)*groupLoadBytes
+	bytes := uint64(leases-t.ttls)*ttlHeapBytes + st.resultBytes + uint64(t.retries.groups)*groupLoadBytes + uint64(t.lastReads)*lastReadHeapBytes
 	for _, entries := range sorted[len(sorted)-indexSorters:] {
 		bytes += entries * sortHeapBytes
 	}

@@ -11,6 +11,8 @@ type keyOrder struct {
 	in    *snapshotReader
 	chain *keyindex.Chain   // the current key's chain; nil before the first key
 	last  *keyindex.Version // the current key's latest version; nil between keys
+	// lastRead is the ReadRevision of last.
+	lastRead uint64
 	// scratch and scratchChain serve a reader that keeps no versions. It needs only the last two versions, so
 	// it alternates between two slots.
 	scratch [2]struct {
@@ -45,6 +47,8 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return bad("what is there has not expired")
 	case m.Evicted && (!m.Deleted || m.Expired), m.Evictable && !mayBeEvictable(key):
 		return bad("it cannot be evicted")
+	case m.ReadRevision != 0 && (in.settings.Level < levelReads || !m.Evictable || m.ReadRevision <= m.ModRevision || m.ReadRevision > in.header.Revision):
+		return bad("its last read")
 	}
 	before := k.last
 	if before == nil || key != k.chain.Key() {
@@ -84,6 +88,8 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	case before != nil && v.Mod < before.Mod,
 		before != nil && v.Mod == before.Mod && (v.Sub <= before.Sub || in.refusesLeftover(levelOneVersion)):
 		return bad("it is not after the version before")
+	case before != nil && k.lastRead != 0:
+		return bad("the version before has a last read")
 	case before != nil && !retained:
 		return bad("it is not the first of its key, and not after the compact revision")
 	case !before.Live() && m.Deleted:
@@ -100,7 +106,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return bad("it is too far from the compact revision")
 	}
 	in.versions++
-	k.last = v
+	k.last, k.lastRead = v, m.ReadRevision
 	return k.chain, v, nil
 }
 
@@ -137,6 +143,8 @@ func (k *keyOrder) finishKey() error {
 	k.in.totals.bytes += bytes
 	k.in.totals.padding += paddingOf(k.chain.Key(), k.last)
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)
+	k.in.totals.addLastRead(k.chain.Key(), k.lastRead)
+	k.in.lastRead = k.lastRead
 	k.in.foundQuotas.charge(k.chain.Key(), nil, k.last)
 	if !ends {
 		k.in.backup += bytes + indexed

@@ -148,6 +148,9 @@ const (
 
 	// LevelRealTime is the first level at which the TTL of a key can also end in real time.
 	LevelRealTime = 13
+	// levelReads evicts by size and time of use, which reports of reads renew (lastread.go). It also meets nested
+	// quotas from the innermost, and refuses a write before it evicts for it.
+	levelReads = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -185,6 +188,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if what := realTimeIn(c.GetOp()); what != "" {
 		return LevelRealTime, what
+	}
+	if c.GetReadReport() != nil {
+		return levelReads, readReportsFeature
 	}
 	return MinLevel, "writes"
 }

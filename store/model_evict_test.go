@@ -9,7 +9,8 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// The model evicts by sorting all keys. It has no prefix quotas, which TestEvictionMatchesItsRulesUnderPrefixQuotas covers.
+// The model evicts by sorting all keys. It has no prefix quotas and no reports of reads, which
+// TestEvictionMatchesItsRulesUnderPrefixQuotas covers.
 
 func sizeOfItem(i Item) uint64 { return uint64(len(i.Key)+len(i.Value)) + itemOverheadBytes }
 
@@ -20,25 +21,40 @@ func evictableBytesOf(state map[string]Item) (n uint64) {
 	return n
 }
 
-// modelEvict deletes evictable keys that match and are not newer than revision, until it has freed enough. It
+// modelOrder has what the order of eviction depends on, apart from the items.
+type modelOrder struct {
+	level, revision uint64
+	lastReads       map[string]uint64
+}
+
+func (m *model) order() modelOrder { return modelOrder{level: m.settings.Level, revision: m.revision} }
+
+// evict deletes evictable keys that match and are not newer than the revision, until it has freed enough. It
 // returns the freed bytes.
-func modelEvict(state map[string]Item, match func(key string) bool, revision, needed uint64) (freed uint64) {
+func (o modelOrder) evict(state map[string]Item, match func(key string) bool, needed uint64) (freed uint64) {
 	class := func(i Item) int { return int(math.Log2(float64(sizeOfItem(i)))) / 2 }
+	age := func(i Item) uint64 { return o.revision + 1 - max(i.ModRevision, o.lastReads[i.Key]) }
 	for freed < needed {
-		held := map[int]uint64{}
-		var old []Item
-		for _, i := range state {
-			if i.Evictable && match(i.Key) {
-				if held[class(i)] += sizeOfItem(i); i.ModRevision <= revision {
-					old = append(old, i)
+		held, oldest := map[int]uint64{}, map[int]Item{}
+		for _, key := range sorted(state) {
+			if i := state[key]; i.Evictable && match(key) {
+				held[class(i)] += sizeOfItem(i)
+				if other, ok := oldest[class(i)]; age(i) > 0 && (!ok || age(i) > age(other)) {
+					oldest[class(i)] = i
 				}
 			}
 		}
-		if len(old) == 0 {
+		if len(oldest) == 0 {
 			break
 		}
-		victim := slices.MinFunc(old, func(a, b Item) int {
-			return cmp.Or(cmp.Compare(held[class(b)], held[class(a)]), cmp.Compare(class(a), class(b)), cmp.Compare(a.ModRevision, b.ModRevision), cmp.Compare(a.Key, b.Key))
+		weight := func(i Item) uint64 {
+			if o.level < levelReads {
+				return held[class(i)]
+			}
+			return sizeOfItem(i) * age(i)
+		}
+		victim := slices.MinFunc(slices.Collect(maps.Values(oldest)), func(a, b Item) int {
+			return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(class(a), class(b)))
 		})
 		delete(state, victim.Key)
 		freed += sizeOfItem(victim)
@@ -54,7 +70,7 @@ func (m *model) fit(after map[string]Item) *trivetpb.Problem {
 	quota := m.settings.QuotaBytes
 	fits := func(size func(map[string]Item) uint64, limit uint64) bool {
 		needed := beyond(size(after), max(limit, size(m.present())))
-		return modelEvict(after, anyKey, m.revision, needed) >= needed
+		return m.order().evict(after, anyKey, needed) >= needed
 	}
 	switch {
 	case quota == 0:
@@ -77,7 +93,7 @@ func (m *model) excess() uint64 {
 
 func (m *model) evictExcess() {
 	work := &modelWork{state: maps.Clone(m.present()), rest: m.rest}
-	if modelEvict(work.state, anyKey, m.revision, m.excess()) > 0 {
+	if m.order().evict(work.state, anyKey, m.excess()) > 0 {
 		work.endOrphans()
 		m.commit(work.state)
 	}

@@ -390,7 +390,7 @@ func recomputedHash(v *View, st Stats) uint64 {
 	var sum uint64
 	for i := range v.Range(nil, RangeOptions{}) {
 		ver := keyindex.NewVersion(nil, i.ModRevision, 0, keyindex.Numbers{Create: i.CreateRevision, Number: i.Version, Lease: i.Lease, Evictable: i.Evictable}, i.Value)
-		sum += itemHash(i.Key, ver)
+		sum += itemHash(i.Key, ver) + lastReadHash(i.Key, v.lastRead(i.Key, ver))
 	}
 	return stateHash(sum, recomputedRest(v), st)
 }

@@ -196,8 +196,19 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 // exceededPrefixQuota returns the first quota that is exceeded and whose usage the command has increased, or
 // nil. It exempts the operations that workers need to empty a queue (see storesUnder and relievesQueue).
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
-	for i := range a.quotas {
-		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0 {
+	return a.firstQuota(func(q *PrefixQuota) bool {
+		return q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0
+	})
+}
+
+// firstQuota returns the first quota that matches, or nil. From levelReads, a nested quota precedes those around
+// it, because evicting for it may meet them too.
+func (st *state) firstQuota(match func(*PrefixQuota) bool) *PrefixQuota {
+	for i := range st.quotas {
+		if st.settings.Level >= levelReads {
+			i = len(st.quotas) - 1 - i
+		}
+		if q := &st.quotas[i]; match(q) {
 			return q
 		}
 	}

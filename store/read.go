@@ -1,6 +1,8 @@
 package store
 
 import (
+	"strings"
+
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
 )
@@ -25,6 +27,9 @@ type reading struct {
 	newer changeList
 	// budget limits the command or read. It is nil for no limit.
 	budget *budget
+	// tracker is told of gets, and needs lastReads, which reflects the newest revision.
+	tracker   *readTracker
+	lastReads *sortedMap[string, uint64]
 }
 
 // hit is a version with its chain.
@@ -176,14 +181,25 @@ func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 		if v == nil {
 			return nil
 		}
+		r.tracker.note(key, v, r.lastReads)
 		out.Item = &trivetpb.Item{}
 		// Copy the key, because in a View the caller owns the operation.
 		v.Fill(out.Item, string(op.Get.Key))
 		return r.budget.item(key, v)
 	case *trivetpb.Op_Range:
+		if key, ok := onlyKey(op.Range); ok && r.tracker.tracking() {
+			r.tracker.note(key, r.get(key), r.lastReads)
+		}
 		return r.rangeOp(result, op.Range)
 	case *trivetpb.Op_Txn:
 		return r.txn(result, op.Txn)
 	}
 	return problemf(trivetpb.Code_BAD_REQUEST, "the operation is not read-only")
+}
+
+// onlyKey returns the key of a range that can hold no other, at the current revision. That is a get in a transaction
+// of the etcd API.
+func onlyKey(op *trivetpb.RangeOp) (string, bool) {
+	key, ok := strings.CutSuffix(keyString(op.GetRange().GetEnd()), "\x00")
+	return key, ok && key == keyString(op.GetRange().GetStart()) && op.Revision == 0
 }

@@ -123,7 +123,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 		if !last.Newest().Live() {
 			st.tombstones.addLast(last.Key())
 		} else if last.Newest().Evictable() {
-			st.addEvictable(last, last.Newest())
+			st.loadEvictable(last, in.lastRead)
 		}
 	}
 	err = in.readAll(func(c *keyindex.Chain, v *keyindex.Version) {
@@ -194,6 +194,8 @@ type snapshotReader struct {
 	totals    totals
 	records   uint64
 	versions  uint64
+	// lastRead belongs to the last live key whose versions are complete, which precedes the one being visited.
+	lastRead uint64
 	// queues counts the queues that have live keys.
 	queues        int
 	lastQueueName string

@@ -24,7 +24,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools idempotencyByDeadline upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas", map[string]string{
+			"leases locks waiters sessions pools idempotencyByDeadline upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas lastReads", map[string]string{
 			"sweptTo":          "compactRevision, between entries",
 			"table":            "the chains of tree, by hash",
 			"tombstones":       "keys whose head is a tombstone",
@@ -136,7 +136,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), fullLevel12(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), withRealTTLs(t), recoveredStore(t),
+	for _, s := range []*Store{fullStore(t), fullLevel12(t), withLastRead(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), withRealTTLs(t), recoveredStore(t),
 		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), withStrictIndex(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)

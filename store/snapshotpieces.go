@@ -19,7 +19,8 @@ import (
 // A piece is settled if each of its keys has exactly one record, a live version. Suppose it was written at
 // revision r. It is unchanged if its range, in the same state, still has the same number of keys, each with one
 // retained version, of revision r or older. Such a version was also its key's newest at r, so it is in the
-// piece; versions are immutable; and the count rules out any others.
+// piece; versions are immutable; and the count rules out any others. The last reads of keys change without a
+// revision, so a piece also records their hash.
 
 // pieceBytes is the uncompressed size at which a piece ends. Pieces under a quarter of that are never copied,
 // which prevents fragmentation.
@@ -41,6 +42,7 @@ type SnapshotLayout struct {
 type piece struct {
 	first, last   string
 	keys, records uint64
+	lastReads     uint64 // the sum of lastReadHash
 	// The location and checksum of its frame in the file.
 	offset, size int64
 	sum          uint64
@@ -116,13 +118,14 @@ func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
 
 // unchanged reports whether a settled piece written at the given revision would have the same records now.
 func (v *View) unchanged(p piece, revision uint64) bool {
-	keys, same := uint64(0), true
-	v.eachRetained(p.first, p.last+"\x00", func(_ string, versions []*keyindex.Version) bool {
+	keys, lastReads, same := uint64(0), uint64(0), true
+	v.eachRetained(p.first, p.last+"\x00", func(key string, versions []*keyindex.Version) bool {
 		keys++
+		lastReads += lastReadHash(key, v.lastRead(key, versions[0]))
 		same = len(versions) == 1 && versions[0].Mod <= revision
 		return same
 	})
-	return same && keys == p.keys
+	return same && keys == p.keys && lastReads == p.lastReads
 }
 
 // encode writes the versions of the keys in [start, end). An empty end means no bound.
@@ -133,7 +136,9 @@ func (p *pieceWriter) encode(start, end string) {
 		}
 		p.now.last = key
 		p.now.records += uint64(len(versions))
-		if p.out.writeVersions(key, versions); p.out.bytes >= p.limit {
+		lastRead := p.view.lastRead(key, versions[0])
+		p.now.lastReads += lastReadHash(key, lastRead)
+		if p.out.writeVersions(key, versions, lastRead); p.out.bytes >= p.limit {
 			p.endPiece()
 		}
 		return p.out.err == nil

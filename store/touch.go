@@ -30,6 +30,7 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 	default:
 		return problemf(trivetpb.Code_NO_TTL, "the key was not written with a ttl; if it has a lease, renew the lease")
 	}
+	a.store.tracker.note(c.Key(), v, a.lastReads.m)
 	touched := &trivetpb.TouchResult{Item: &trivetpb.Item{}, TtlMs: l.ttlMS}
 	v.Fill(touched.Item, c.Key())
 	result.Result = &trivetpb.Result_Touch{Touch: touched}

@@ -70,14 +70,15 @@ func (s *Store) View(revision uint64) (*View, error) {
 	if s.Loading() {
 		return nil, NotLoaded()
 	}
-	return s.state.view(revision)
+	return s.state.view(revision, &s.tracker)
 }
 
 // frozen reports whether all copies that Views share exist.
 func (st *state) frozen() bool {
 	return st.frozenTombstones != nil && st.sessions.frozen != nil && st.leases.frozen != nil &&
 		st.locks.frozen != nil && st.waiters.frozen != nil && st.idempotencyByDeadline.frozen != nil &&
-		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil
+		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil &&
+		st.lastReads.frozen != nil
 }
 
 // freeze makes the shared copies that are missing. It requires the write lock.
@@ -97,6 +98,7 @@ func (st *state) freeze() {
 	freeze(&st.apiTokens)
 	st.freezeIndexes()
 	freeze(&st.stale)
+	freeze(&st.lastReads)
 	if st.pools.frozen == nil {
 		freeze(&st.pools)
 		st.poolGeneration++ // Views may now share every pool
@@ -105,7 +107,7 @@ func (st *state) freeze() {
 
 // view opens a View of the frozen trees. The caller must hold the store's lock, at least for
 // reading.
-func (st *state) view(revision uint64) (*View, error) {
+func (st *state) view(revision uint64, tracker *readTracker) (*View, error) {
 	if revision == 0 {
 		revision = st.revision
 	} else if p := retained(revision, st.compactRevision, st.revision); p != nil {
@@ -114,6 +116,7 @@ func (st *state) view(revision uint64) (*View, error) {
 	v := &View{
 		retired: st.retired,
 		tree:    st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision,
+		tracker: tracker, lastReads: st.lastReads.frozen,
 		state: st,
 		stats: st.statsWithoutHash(),
 		sum:   st.totals.sum,

@@ -106,8 +106,8 @@ func (s *Store) Work() uint64 { return s.work }
 type WorkStats struct {
 	// Work is the total work of all entries, and MaxEntryWork the largest work of a single entry.
 	Work, MaxEntryWork uint64
-	// Evictions counts the evicted keys.
-	Evictions uint64
+	// Evictions counts the evicted keys, and ReportedReads the keys in reports of reads.
+	Evictions, ReportedReads uint64
 }
 
 // WorkStats returns the work so far. It briefly takes the read lock.

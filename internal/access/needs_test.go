@@ -96,6 +96,7 @@ func rows() []row {
 		{name: "restore_abort", c: &trivetpb.Command{Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}}, admin: true},
 		{name: "token_create", c: &trivetpb.Command{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{}}}, admin: true},
 		{name: "token_revoke", c: &trivetpb.Command{Command: &trivetpb.Command_TokenRevoke{TokenRevoke: &trivetpb.TokenRevoke{}}}, admin: true},
+		{name: "read_report", c: &trivetpb.Command{Command: &trivetpb.Command_ReadReport{ReadReport: &trivetpb.ReadReport{}}}, admin: true},
 		{name: "token_use", c: &trivetpb.Command{Command: &trivetpb.Command_TokenUse{TokenUse: &trivetpb.TokenUse{}}}, admin: true},
 	}
 }

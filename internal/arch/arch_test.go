@@ -48,7 +48,7 @@ var layers = map[string]layer{
 	"parts": {
 		dirs: []string{
 			"raftnode/internal/capacity", "raftnode/internal/diskguard", "raftnode/internal/failover",
-			"raftnode/internal/readindex", "raftnode/internal/statecheck",
+			"raftnode/internal/readindex", "raftnode/internal/readreport", "raftnode/internal/statecheck",
 		},
 		uses: []string{"schema", "shared", "store", "replication"}, isolated: true, never: []string{"net/http"},
 	},

@@ -740,7 +740,7 @@ func (x IndexField_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use IndexField_Type.Descriptor instead.
 func (IndexField_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{74, 0}
 }
 
 type SnapshotIndex_State int32
@@ -789,7 +789,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{92, 0}
 }
 
 type HelloReply_Code int32
@@ -845,7 +845,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{103, 0}
 }
 
 type MembershipRequest_Change int32
@@ -912,7 +912,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{131, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{132, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -4850,6 +4850,7 @@ type Command struct {
 	//	*Command_IndexCreate
 	//	*Command_IndexDrop
 	//	*Command_QuotaSet
+	//	*Command_ReadReport
 	Command isCommand_Command `protobuf_oneof:"command"`
 	// session is the id of an open session, 0 for none.
 	Session uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
@@ -5179,6 +5180,15 @@ func (x *Command) GetQuotaSet() *QuotaSet {
 	return nil
 }
 
+func (x *Command) GetReadReport() *ReadReport {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReadReport); ok {
+			return x.ReadReport
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -5359,6 +5369,10 @@ type Command_QuotaSet struct {
 	QuotaSet *QuotaSet `protobuf:"bytes,45,opt,name=quota_set,json=quotaSet,proto3,oneof"`
 }
 
+type Command_ReadReport struct {
+	ReadReport *ReadReport `protobuf:"bytes,50,opt,name=read_report,json=readReport,proto3,oneof"`
+}
+
 func (*Command_Op) isCommand_Command() {}
 
 func (*Command_Marker) isCommand_Command() {}
@@ -5418,6 +5432,8 @@ func (*Command_IndexCreate) isCommand_Command() {}
 func (*Command_IndexDrop) isCommand_Command() {}
 
 func (*Command_QuotaSet) isCommand_Command() {}
+
+func (*Command_ReadReport) isCommand_Command() {}
 
 // Guard requires that a lock, or a pool's partition, is held with the given fencing token.
 type Guard struct {
@@ -6860,6 +6876,52 @@ func (x *TokenUse) GetBy() []byte {
 	return nil
 }
 
+// ReadReport names evictable keys that a member has read, which delays their eviction (level 13). Only members
+// propose it, and it creates no revision.
+type ReadReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          [][]byte               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadReport) Reset() {
+	*x = ReadReport{}
+	mi := &file_trivet_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadReport) ProtoMessage() {}
+
+func (x *ReadReport) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadReport.ProtoReflect.Descriptor instead.
+func (*ReadReport) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *ReadReport) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // Compact discards the history before a revision, which remains readable.
 type Compact struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6870,7 +6932,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6882,7 +6944,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6895,7 +6957,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70}
+	return file_trivet_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Compact) GetRevision() uint64 {
@@ -6916,7 +6978,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6928,7 +6990,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6941,7 +7003,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{71}
+	return file_trivet_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Advance) GetAtLeast() uint64 {
@@ -6966,7 +7028,7 @@ type IndexSpec struct {
 
 func (x *IndexSpec) Reset() {
 	*x = IndexSpec{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6978,7 +7040,7 @@ func (x *IndexSpec) String() string {
 func (*IndexSpec) ProtoMessage() {}
 
 func (x *IndexSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6991,7 +7053,7 @@ func (x *IndexSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexSpec.ProtoReflect.Descriptor instead.
 func (*IndexSpec) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *IndexSpec) GetName() string {
@@ -7046,7 +7108,7 @@ type IndexField struct {
 
 func (x *IndexField) Reset() {
 	*x = IndexField{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7058,7 +7120,7 @@ func (x *IndexField) String() string {
 func (*IndexField) ProtoMessage() {}
 
 func (x *IndexField) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7071,7 +7133,7 @@ func (x *IndexField) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexField.ProtoReflect.Descriptor instead.
 func (*IndexField) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *IndexField) GetField() string {
@@ -7118,7 +7180,7 @@ type IndexDrop struct {
 
 func (x *IndexDrop) Reset() {
 	*x = IndexDrop{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7130,7 +7192,7 @@ func (x *IndexDrop) String() string {
 func (*IndexDrop) ProtoMessage() {}
 
 func (x *IndexDrop) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7143,7 +7205,7 @@ func (x *IndexDrop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDrop.ProtoReflect.Descriptor instead.
 func (*IndexDrop) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IndexDrop) GetName() string {
@@ -7167,7 +7229,7 @@ type QuotaSet struct {
 
 func (x *QuotaSet) Reset() {
 	*x = QuotaSet{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7179,7 +7241,7 @@ func (x *QuotaSet) String() string {
 func (*QuotaSet) ProtoMessage() {}
 
 func (x *QuotaSet) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7192,7 +7254,7 @@ func (x *QuotaSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSet.ProtoReflect.Descriptor instead.
 func (*QuotaSet) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QuotaSet) GetPrefix() []byte {
@@ -7230,7 +7292,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7242,7 +7304,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7255,7 +7317,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Expire) GetBuildKeys() uint32 {
@@ -7285,7 +7347,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7297,7 +7359,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7310,7 +7372,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -7352,7 +7414,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7426,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7439,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -7417,7 +7479,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7429,7 +7491,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7442,7 +7504,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -7473,7 +7535,7 @@ type Marker struct {
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +7547,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +7560,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -7555,7 +7617,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7567,7 +7629,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7580,7 +7642,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -7634,7 +7696,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7646,7 +7708,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7659,7 +7721,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Capacity) GetQuotaBytes() uint64 {
@@ -7734,7 +7796,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7746,7 +7808,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7759,7 +7821,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Resources) GetMemoryBytes() uint64 {
@@ -7851,7 +7913,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7863,7 +7925,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7876,7 +7938,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -8126,7 +8188,7 @@ type SnapshotStale struct {
 
 func (x *SnapshotStale) Reset() {
 	*x = SnapshotStale{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8200,7 @@ func (x *SnapshotStale) String() string {
 func (*SnapshotStale) ProtoMessage() {}
 
 func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8213,7 @@ func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotStale.ProtoReflect.Descriptor instead.
 func (*SnapshotStale) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotStale) GetKey() []byte {
@@ -8184,7 +8246,7 @@ type SnapshotQuota struct {
 
 func (x *SnapshotQuota) Reset() {
 	*x = SnapshotQuota{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8196,7 +8258,7 @@ func (x *SnapshotQuota) String() string {
 func (*SnapshotQuota) ProtoMessage() {}
 
 func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8209,7 +8271,7 @@ func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotQuota.ProtoReflect.Descriptor instead.
 func (*SnapshotQuota) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotQuota) GetPrefix() []byte {
@@ -8281,7 +8343,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8293,7 +8355,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8306,7 +8368,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -8438,15 +8500,18 @@ type SnapshotVersion struct {
 	// expired marks a tombstone of a key whose lease expired.
 	Expired bool `protobuf:"varint,9,opt,name=expired,proto3" json:"expired,omitempty"`
 	// evictable is as in Item, and evicted marks the tombstone of an evicted key (format 9).
-	Evictable     bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
-	Evicted       bool `protobuf:"varint,11,opt,name=evicted,proto3" json:"evicted,omitempty"`
+	Evictable bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
+	Evicted   bool `protobuf:"varint,11,opt,name=evicted,proto3" json:"evicted,omitempty"`
+	// read_revision is the store's revision at the last ReadReport of an evictable key, or 0 if there was none since
+	// mod_revision. Only the key's newest version has it (format 10).
+	ReadRevision  uint64 `protobuf:"varint,50,opt,name=read_revision,json=readRevision,proto3" json:"read_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8458,7 +8523,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8471,7 +8536,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -8551,6 +8616,13 @@ func (x *SnapshotVersion) GetEvicted() bool {
 	return false
 }
 
+func (x *SnapshotVersion) GetReadRevision() uint64 {
+	if x != nil {
+		return x.ReadRevision
+	}
+	return 0
+}
+
 // SnapshotClock says when retained revisions were made: revisions from
 // revision on have clock_ms, up to the next SnapshotClock.
 type SnapshotClock struct {
@@ -8563,7 +8635,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8647,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8660,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -8636,7 +8708,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8648,7 +8720,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8661,7 +8733,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -8768,7 +8840,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8780,7 +8852,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8793,7 +8865,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -8864,7 +8936,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8876,7 +8948,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8889,7 +8961,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -8925,7 +8997,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8937,7 +9009,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8950,7 +9022,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -8990,7 +9062,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9002,7 +9074,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9015,7 +9087,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -9082,7 +9154,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9166,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9179,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -9186,7 +9258,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9198,7 +9270,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9211,7 +9283,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -9263,7 +9335,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9275,7 +9347,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9288,7 +9360,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -9357,7 +9429,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9369,7 +9441,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9382,7 +9454,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -9451,7 +9523,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9463,7 +9535,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9476,7 +9548,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -9522,7 +9594,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9606,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9619,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -9667,7 +9739,7 @@ type Introduction struct {
 
 func (x *Introduction) Reset() {
 	*x = Introduction{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9679,7 +9751,7 @@ func (x *Introduction) String() string {
 func (*Introduction) ProtoMessage() {}
 
 func (x *Introduction) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9692,7 +9764,7 @@ func (x *Introduction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Introduction.ProtoReflect.Descriptor instead.
 func (*Introduction) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Introduction) GetId() string {
@@ -9780,7 +9852,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9792,7 +9864,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9805,7 +9877,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -9950,7 +10022,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9962,7 +10034,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9975,7 +10047,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -10033,7 +10105,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10045,7 +10117,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10058,7 +10130,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -10140,7 +10212,7 @@ type Accusation struct {
 
 func (x *Accusation) Reset() {
 	*x = Accusation{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10152,7 +10224,7 @@ func (x *Accusation) String() string {
 func (*Accusation) ProtoMessage() {}
 
 func (x *Accusation) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10165,7 +10237,7 @@ func (x *Accusation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
 func (*Accusation) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Accusation) GetMember() string {
@@ -10211,7 +10283,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10223,7 +10295,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10236,7 +10308,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -10290,7 +10362,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10302,7 +10374,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10315,7 +10387,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -10376,7 +10448,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10388,7 +10460,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10401,7 +10473,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -10463,7 +10535,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10475,7 +10547,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10488,7 +10560,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -10681,7 +10753,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10693,7 +10765,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10706,7 +10778,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -10889,7 +10961,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10901,7 +10973,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10914,7 +10986,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -10940,7 +11012,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10952,7 +11024,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10965,7 +11037,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -11008,7 +11080,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11020,7 +11092,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11033,7 +11105,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -11058,7 +11130,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11070,7 +11142,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11083,7 +11155,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -11131,7 +11203,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11143,7 +11215,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11156,7 +11228,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -11176,7 +11248,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11188,7 +11260,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11201,7 +11273,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -11225,7 +11297,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11237,7 +11309,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11250,7 +11322,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -11283,7 +11355,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11295,7 +11367,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11308,7 +11380,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -11336,7 +11408,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11348,7 +11420,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11361,7 +11433,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -11412,7 +11484,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11424,7 +11496,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11437,7 +11509,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -11479,7 +11551,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11491,7 +11563,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11504,7 +11576,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -11578,7 +11650,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11590,7 +11662,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11603,7 +11675,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -11760,7 +11832,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11772,7 +11844,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11785,7 +11857,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -11939,7 +12011,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11951,7 +12023,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11964,7 +12036,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -11987,7 +12059,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11999,7 +12071,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12012,7 +12084,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -12073,7 +12145,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12085,7 +12157,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12098,7 +12170,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -12211,7 +12283,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12223,7 +12295,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12236,7 +12308,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -12257,7 +12329,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12269,7 +12341,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12282,7 +12354,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128}
+	return file_trivet_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -12314,7 +12386,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12326,7 +12398,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12339,7 +12411,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{129}
+	return file_trivet_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -12374,7 +12446,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12386,7 +12458,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12399,7 +12471,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{130}
+	return file_trivet_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -12439,7 +12511,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[131]
+	mi := &file_trivet_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12451,7 +12523,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[131]
+	mi := &file_trivet_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12464,7 +12536,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{131}
+	return file_trivet_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -12546,7 +12618,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[132]
+	mi := &file_trivet_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12558,7 +12630,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[132]
+	mi := &file_trivet_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12571,7 +12643,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{132}
+	return file_trivet_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -12637,7 +12709,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[133]
+	mi := &file_trivet_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12649,7 +12721,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[133]
+	mi := &file_trivet_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12662,7 +12734,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{133}
+	return file_trivet_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -13050,7 +13122,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
 	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\x12\x17\n" +
 	"\aunix_ms\x18\x03 \x01(\x04R\x06unixMs\x12$\n" +
-	"\x0elatest_unix_ms\x18\x04 \x01(\x04R\flatestUnixMs\"\xb6\x0f\n" +
+	"\x0elatest_unix_ms\x18\x04 \x01(\x04R\flatestUnixMs\"\xf0\x0f\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -13087,7 +13159,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\findex_create\x18) \x01(\v2\x14.trivet.v1.IndexSpecH\x00R\vindexCreate\x125\n" +
 	"\n" +
 	"index_drop\x18* \x01(\v2\x14.trivet.v1.IndexDropH\x00R\tindexDrop\x122\n" +
-	"\tquota_set\x18- \x01(\v2\x13.trivet.v1.QuotaSetH\x00R\bquotaSet\x12\x18\n" +
+	"\tquota_set\x18- \x01(\v2\x13.trivet.v1.QuotaSetH\x00R\bquotaSet\x128\n" +
+	"\vread_report\x182 \x01(\v2\x15.trivet.v1.ReadReportH\x00R\n" +
+	"readReport\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12(\n" +
@@ -13218,7 +13292,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"*\n" +
 	"\bTokenUse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x0e\n" +
-	"\x02by\x18\x02 \x01(\fR\x02by\"%\n" +
+	"\x02by\x18\x02 \x01(\fR\x02by\" \n" +
+	"\n" +
+	"ReadReport\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\"%\n" +
 	"\aCompact\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"$\n" +
 	"\aAdvance\x12\x19\n" +
@@ -13352,7 +13429,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x0fcompact_deletes\x18\x14 \x03(\fR\x0ecompactDeletes\x126\n" +
 	"\x17compact_deletes_unknown\x18\x15 \x01(\bR\x15compactDeletesUnknown\x12'\n" +
 	"\x0fready_revisions\x18( \x03(\x04R\x0ereadyRevisions\x12\"\n" +
-	"\rready_unix_ms\x18) \x03(\x04R\vreadyUnixMs\"\xb3\x02\n" +
+	"\rready_unix_ms\x18) \x03(\x04R\vreadyUnixMs\"\xd8\x02\n" +
 	"\x0fSnapshotVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
@@ -13365,7 +13442,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\aexpired\x18\t \x01(\bR\aexpired\x12\x1c\n" +
 	"\tevictable\x18\n" +
 	" \x01(\bR\tevictable\x12\x18\n" +
-	"\aevicted\x18\v \x01(\bR\aevicted\"F\n" +
+	"\aevicted\x18\v \x01(\bR\aevicted\x12#\n" +
+	"\rread_revision\x182 \x01(\x04R\freadRevision\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
 	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xa6\x02\n" +
@@ -13818,7 +13896,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -13903,72 +13981,73 @@ var file_trivet_proto_goTypes = []any{
 	(*TokenCreate)(nil),           // 80: trivet.v1.TokenCreate
 	(*TokenRevoke)(nil),           // 81: trivet.v1.TokenRevoke
 	(*TokenUse)(nil),              // 82: trivet.v1.TokenUse
-	(*Compact)(nil),               // 83: trivet.v1.Compact
-	(*Advance)(nil),               // 84: trivet.v1.Advance
-	(*IndexSpec)(nil),             // 85: trivet.v1.IndexSpec
-	(*IndexField)(nil),            // 86: trivet.v1.IndexField
-	(*IndexDrop)(nil),             // 87: trivet.v1.IndexDrop
-	(*QuotaSet)(nil),              // 88: trivet.v1.QuotaSet
-	(*Expire)(nil),                // 89: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 90: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 91: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 92: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 93: trivet.v1.Marker
-	(*Settings)(nil),              // 94: trivet.v1.Settings
-	(*Capacity)(nil),              // 95: trivet.v1.Capacity
-	(*Resources)(nil),             // 96: trivet.v1.Resources
-	(*SnapshotRecord)(nil),        // 97: trivet.v1.SnapshotRecord
-	(*SnapshotStale)(nil),         // 98: trivet.v1.SnapshotStale
-	(*SnapshotQuota)(nil),         // 99: trivet.v1.SnapshotQuota
-	(*SnapshotHeader)(nil),        // 100: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 101: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 102: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 103: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 104: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 105: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 106: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 107: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 108: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 109: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 110: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 111: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 112: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 113: trivet.v1.Hello
-	(*Introduction)(nil),          // 114: trivet.v1.Introduction
-	(*HelloReply)(nil),            // 115: trivet.v1.HelloReply
-	(*Progress)(nil),              // 116: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 117: trivet.v1.ProgressRecord
-	(*Accusation)(nil),            // 118: trivet.v1.Accusation
-	(*AppendRequest)(nil),         // 119: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 120: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 121: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 122: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 123: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 124: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 125: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 126: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 127: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 128: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 129: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 130: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 131: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 132: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 133: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 134: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 135: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 136: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 137: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 138: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 139: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 140: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 141: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 142: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 143: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 144: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 145: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 146: trivet.v1.ConfiguredMember
-	nil,                           // 147: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 148: trivet.v1.ProgressRecord.PeersEntry
+	(*ReadReport)(nil),            // 83: trivet.v1.ReadReport
+	(*Compact)(nil),               // 84: trivet.v1.Compact
+	(*Advance)(nil),               // 85: trivet.v1.Advance
+	(*IndexSpec)(nil),             // 86: trivet.v1.IndexSpec
+	(*IndexField)(nil),            // 87: trivet.v1.IndexField
+	(*IndexDrop)(nil),             // 88: trivet.v1.IndexDrop
+	(*QuotaSet)(nil),              // 89: trivet.v1.QuotaSet
+	(*Expire)(nil),                // 90: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 91: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 92: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 93: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 94: trivet.v1.Marker
+	(*Settings)(nil),              // 95: trivet.v1.Settings
+	(*Capacity)(nil),              // 96: trivet.v1.Capacity
+	(*Resources)(nil),             // 97: trivet.v1.Resources
+	(*SnapshotRecord)(nil),        // 98: trivet.v1.SnapshotRecord
+	(*SnapshotStale)(nil),         // 99: trivet.v1.SnapshotStale
+	(*SnapshotQuota)(nil),         // 100: trivet.v1.SnapshotQuota
+	(*SnapshotHeader)(nil),        // 101: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 102: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 103: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 104: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 105: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 106: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 107: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 108: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 109: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 110: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 111: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 112: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 113: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 114: trivet.v1.Hello
+	(*Introduction)(nil),          // 115: trivet.v1.Introduction
+	(*HelloReply)(nil),            // 116: trivet.v1.HelloReply
+	(*Progress)(nil),              // 117: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 118: trivet.v1.ProgressRecord
+	(*Accusation)(nil),            // 119: trivet.v1.Accusation
+	(*AppendRequest)(nil),         // 120: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 121: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 122: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 123: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 124: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 125: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 126: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 127: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 128: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 129: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 130: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 131: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 132: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 133: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 134: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 135: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 136: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 137: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 138: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 139: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 140: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 141: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 142: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 143: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 144: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 145: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 146: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 147: trivet.v1.ConfiguredMember
+	nil,                           // 148: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 149: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -14043,7 +14122,7 @@ var file_trivet_proto_depIdxs = []int32{
 	13,  // 69: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
 	60,  // 70: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
 	15,  // 71: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	93,  // 72: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	94,  // 72: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
 	62,  // 73: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
 	63,  // 74: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
 	64,  // 75: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
@@ -14054,10 +14133,10 @@ var file_trivet_proto_depIdxs = []int32{
 	69,  // 80: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
 	70,  // 81: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
 	71,  // 82: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	89,  // 83: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	90,  // 84: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	91,  // 85: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	92,  // 86: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	90,  // 83: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	91,  // 84: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	92,  // 85: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	93,  // 86: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
 	72,  // 87: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
 	73,  // 88: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
 	74,  // 89: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
@@ -14067,100 +14146,101 @@ var file_trivet_proto_depIdxs = []int32{
 	80,  // 93: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
 	81,  // 94: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
 	82,  // 95: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	83,  // 96: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	84,  // 97: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	85,  // 98: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
-	87,  // 99: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	88,  // 100: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
-	61,  // 101: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	79,  // 102: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 103: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 104: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	78,  // 105: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	86,  // 106: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 107: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	94,  // 108: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	95,  // 109: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	100, // 110: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	101, // 111: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	102, // 112: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	112, // 113: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	103, // 114: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	105, // 115: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	107, // 116: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	108, // 117: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	109, // 118: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	110, // 119: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	111, // 120: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	78,  // 121: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	104, // 122: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	99,  // 123: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	98,  // 124: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
-	94,  // 125: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	85,  // 126: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 127: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 128: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	33,  // 129: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	106, // 130: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	33,  // 131: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	34,  // 132: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	72,  // 133: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	116, // 134: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	116, // 135: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	114, // 136: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
-	116, // 137: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
-	11,  // 138: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	147, // 139: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	116, // 140: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	116, // 141: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	116, // 142: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
-	116, // 143: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
-	148, // 144: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	116, // 145: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	116, // 146: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	114, // 147: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
-	118, // 148: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
-	116, // 149: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
-	116, // 150: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
-	120, // 151: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	124, // 152: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	126, // 153: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	128, // 154: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	130, // 155: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	134, // 156: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	132, // 157: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	142, // 158: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	144, // 159: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	140, // 160: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	137, // 161: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	125, // 162: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	127, // 163: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	129, // 164: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	131, // 165: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	136, // 166: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	133, // 167: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	143, // 168: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	145, // 169: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	141, // 170: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	139, // 171: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	34,  // 172: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	32,  // 173: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	32,  // 174: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	114, // 175: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
-	135, // 176: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	116, // 177: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	96,  // 178: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	138, // 179: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	138, // 180: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 181: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	32,  // 182: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	146, // 183: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	116, // 184: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	185, // [185:185] is the sub-list for method output_type
-	185, // [185:185] is the sub-list for method input_type
-	185, // [185:185] is the sub-list for extension type_name
-	185, // [185:185] is the sub-list for extension extendee
-	0,   // [0:185] is the sub-list for field type_name
+	84,  // 96: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	85,  // 97: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	86,  // 98: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	88,  // 99: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	89,  // 100: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	83,  // 101: trivet.v1.Command.read_report:type_name -> trivet.v1.ReadReport
+	61,  // 102: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	79,  // 103: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 104: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 105: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	78,  // 106: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	87,  // 107: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 108: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	95,  // 109: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	96,  // 110: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	101, // 111: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	102, // 112: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	103, // 113: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	113, // 114: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	104, // 115: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	106, // 116: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	108, // 117: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	109, // 118: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	110, // 119: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	111, // 120: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	112, // 121: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	78,  // 122: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	105, // 123: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	100, // 124: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	99,  // 125: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
+	95,  // 126: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	86,  // 127: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 128: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 129: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	33,  // 130: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	107, // 131: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	33,  // 132: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	34,  // 133: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	72,  // 134: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	117, // 135: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	117, // 136: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	115, // 137: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
+	117, // 138: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
+	11,  // 139: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	148, // 140: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	117, // 141: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	117, // 142: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	117, // 143: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
+	117, // 144: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
+	149, // 145: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	117, // 146: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	117, // 147: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	115, // 148: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	119, // 149: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
+	117, // 150: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
+	117, // 151: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
+	121, // 152: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	125, // 153: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	127, // 154: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	129, // 155: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	131, // 156: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	135, // 157: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	133, // 158: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	143, // 159: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	145, // 160: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	141, // 161: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	138, // 162: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	126, // 163: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	128, // 164: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	130, // 165: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	132, // 166: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	137, // 167: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	134, // 168: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	144, // 169: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	146, // 170: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	142, // 171: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	140, // 172: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	34,  // 173: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	32,  // 174: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	32,  // 175: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	115, // 176: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	136, // 177: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	117, // 178: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	97,  // 179: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	139, // 180: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	139, // 181: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 182: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	32,  // 183: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	147, // 184: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	117, // 185: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	186, // [186:186] is the sub-list for method output_type
+	186, // [186:186] is the sub-list for method input_type
+	186, // [186:186] is the sub-list for extension type_name
+	186, // [186:186] is the sub-list for extension extendee
+	0,   // [0:186] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -14233,10 +14313,11 @@ func file_trivet_proto_init() {
 		(*Command_IndexCreate)(nil),
 		(*Command_IndexDrop)(nil),
 		(*Command_QuotaSet)(nil),
+		(*Command_ReadReport)(nil),
 	}
 	file_trivet_proto_msgTypes[59].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[75].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[84].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[76].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[85].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -14253,7 +14334,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Quota)(nil),
 		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[109].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[110].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -14265,7 +14346,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[110].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[111].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -14283,7 +14364,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   136,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

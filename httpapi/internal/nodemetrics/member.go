@@ -168,6 +168,7 @@ func (c *Collector) defineMember() {
 	state("trivet_data_bytes", "Size of live data. The quota limits it, apart from what retries of jobs add.", func(s *store.Stats) uint64 { return s.Bytes })
 	state("trivet_evictable_bytes", "The part of the live data that evictable keys hold.", func(s *store.Stats) uint64 { return s.EvictableBytes })
 	counter("trivet_evictions_total", "Keys that were evicted to make room.", func(s *sample) uint64 { return s.work.Evictions })
+	counter("trivet_reported_reads_total", "Reads of evictable keys that any member reported through the log, to delay their eviction.", func(s *sample) uint64 { return s.work.ReportedReads })
 	state("trivet_history_limit_bytes", "Maximum size of the history.", func(s *store.Stats) uint64 { return s.Settings.HistoryLimit() })
 	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Quota() })
 	state("trivet_reserved_bytes", "Memory reserved beyond the live data for retries of jobs, queues, TTLs and large values. It lowers an automatic quota.", func(s *store.Stats) uint64 { return s.ReservedBytes })

@@ -1,4 +1,4 @@
-// Package agetree finds the total size and the least recently written key of any key range, in logarithmic time.
+// Package agetree finds the total size and the least recently used keys of any key range, in logarithmic time.
 package agetree
 
 import (
@@ -68,6 +68,21 @@ func (n *node) without(key string) *node {
 		return join(n.left, n.right)
 	}
 	return n.update()
+}
+
+// SetRevision changes the revision of a key, which must be present.
+func (t *Tree) SetRevision(key string, revision uint64) { t.root.setRevision(key, revision) }
+
+func (n *node) setRevision(key string, revision uint64) {
+	switch strings.Compare(key, n.chain.Key()) {
+	case -1:
+		n.left.setRevision(key, revision)
+	case +1:
+		n.right.setRevision(key, revision)
+	default:
+		n.revision = revision
+	}
+	n.update()
 }
 
 // Size returns the size of the keys in a range.

@@ -127,6 +127,8 @@ func KnownCommand(c *trivetpb.Command) error {
 		return knownPlain(c.IndexDrop)
 	case *trivetpb.Command_QuotaSet:
 		return knownPlain(c.QuotaSet)
+	case *trivetpb.Command_ReadReport:
+		return knownPlain(c.ReadReport)
 	case *trivetpb.Command_Advance:
 		return knownPlain(c.Advance)
 	case *trivetpb.Command_RestoreChunk:
