@@ -107,9 +107,9 @@ func TestAReadWaitsOnlyForDeletionOfExpiredKeysThatAffectItsResult(t *testing.T)
 	d.expect(query+"?timeout=1m", `{"count":true,"limit":0}`, 200, `"count":1208`)
 }
 
-func TestExpiresAtIsRejectedIfMalformedOrCombinedWithTTL(t *testing.T) {
+func TestExpiresAtIsRejectedIfMalformedOrCombinedWithAPausingTTL(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("PUT /v1/kv/k?expires_at=1893456000", "", 400, "RFC 3339")
-	d.expect("PUT /v1/kv/k?expires_at=2030-01-01T00:00:00Z&ttl=1m", "", 400, "cannot be used with")
-	d.expect("POST /v1/txn", `{"then":[{"op":"put","key":"k","value":"","ttl":"1m","expires_at":"2030-01-01T00:00:00Z"}]}`, 400, "cannot be used with")
+	d.expect("PUT /v1/kv/k?expires_at=2030-01-01T00:00:00Z&ttl=1m&ttl_pauses=true", "", 400, "cannot be used with")
+	d.expect("POST /v1/txn", `{"then":[{"op":"put","key":"k","value":"","ttl":"1m","ttl_pauses":true,"expires_at":"2030-01-01T00:00:00Z"}]}`, 400, "cannot be used with")
 }

@@ -116,7 +116,7 @@ func (n *soloNode) apply(commands []*trivetpb.Command, settings *trivetpb.Settin
 
 // applyNow is called under mu.
 func (n *soloNode) applyNow(commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-	encoded, err := (&trivetpb.Entry{ClockMs: n.clock, UnixMs: n.unixMS, Commands: commands}).MarshalVT()
+	encoded, err := (&trivetpb.Entry{ClockMs: n.clock, UnixMs: n.unixMS, LatestUnixMs: n.unixMS, Commands: commands}).MarshalVT()
 	if err != nil {
 		return nil, err
 	}
@@ -215,10 +215,12 @@ func (n *soloNode) stop() {
 	close(n.done)
 }
 
-func (n *soloNode) Lagging() bool          { return n.lagging.Load() }
-func (*soloNode) WallTime() store.WallTime { return store.WallTime{} }
-func (n *soloNode) Impaired() bool         { return n.impaired.Load() }
-func (n *soloNode) ReachesLeader() bool    { return !n.leaderless.Load() }
+func (n *soloNode) Lagging() bool { return n.lagging.Load() }
+func (n *soloNode) WallTime() store.WallTime {
+	return store.WallTime{MajorityMS: n.unixMS, LatestMS: n.unixMS}
+}
+func (n *soloNode) Impaired() bool      { return n.impaired.Load() }
+func (n *soloNode) ReachesLeader() bool { return !n.leaderless.Load() }
 
 // These methods have nothing to do without other members or an earlier cluster.
 

@@ -39,7 +39,8 @@ func TestResponsesReportAKeysRemainingTTL(t *testing.T) {
 		{"POST /v1/batch", `{"ops":[{"op":"patch","key":"doc","add":[{"field":"/n","delta":1,"max":1}]}]}`, "BatchResult", 50_000},
 		{"POST /v1/kv/forever?add=1", "", "AddResult", 0},
 		{"POST /v1/kv/forever?add=1&max=1", "", "Problem", 0},
-		{"POST /v1/kv/forever?add=1&ttl=60s", "", "AddResult", 60_000},
+		{"PUT /v1/kv/reset", "0", "PutResult", 0},
+		{"POST /v1/kv/reset?add=1&ttl=60s", "", "AddResult", 60_000},
 		{"PUT /v1/kv/new", "", "PutResult", 0},
 	} {
 		method, target, _ := strings.Cut(c.request, " ")

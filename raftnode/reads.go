@@ -10,7 +10,7 @@ import (
 )
 
 // Consistency specifies how fresh a read must be (docs/reference/http-keys.md).
-type Consistency int
+type Consistency int32
 
 const (
 	// Linearizable sees every write acknowledged before the read began.
@@ -51,13 +51,13 @@ type Proof struct {
 	// Consistency is the level actually served: a Bounded read that needed a confirmation is
 	// Linearizable.
 	Consistency Consistency
+	// Proven is false if no confirmation has succeeded since the member started.
+	Proven bool
 	// AsOf is when the last successful confirmation was requested, on the local monotonic clock. The
 	// state includes every write acknowledged before then. It is valid only if Proven is set.
 	AsOf time.Time
 	// Staleness is the time since AsOf when AwaitRead returned; 0 for Linearizable.
 	Staleness time.Duration
-	// Proven is false if no confirmation has succeeded since the member started.
-	Proven bool
 	// Time is the cluster's time during a Linearizable read, and may be unknown. Keys that expire by then
 	// may still be in the store: see Store.Overdue.
 	Time store.WallTime

@@ -90,6 +90,9 @@ func (r *search) sendCommands(ctx context.Context) {
 			level, _ := store.LevelOf(c)
 			return level > n.store.Level()
 		})
+		for _, c := range commands {
+			c.RealTime = store.StartsTTL(c.GetOp()) && n.store.Level() >= store.LevelRealTime && g.rnd.Intn(4) > 0
+		}
 		ctx, cancel := within(r.timing.RPC)
 		defer cancel()
 		if len(commands) > 0 {
@@ -134,10 +137,11 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.PutOp{Key: key, Value: document, TtlMs: ttl},
 		&trivetpb.PutOp{Key: key, Value: document, Lease: lease},
 		&trivetpb.PutOp{Key: key, Value: document, ExpiresAtMs: uint64(time.Now().UnixMilli()) + ttl},
+		&trivetpb.PutOp{Key: key, Value: document, TtlMs: 5000, ExpiresAtMs: uint64(time.Now().UnixMilli()) + ttl},
 		&trivetpb.PutOp{Key: key, Value: document, Evictable: true},
 		&trivetpb.DeleteOp{Key: key},
 		&trivetpb.DeleteOp{Range: docs},
-		&trivetpb.AddOp{Key: name, Delta: 1},
+		&trivetpb.AddOp{Key: name, Delta: 1, TtlMs: oneOf(g.rnd, 0, ttl)},
 		&trivetpb.TouchOp{Key: key, TtlMs: ttl},
 		&trivetpb.PatchOp{Key: key, Merge: document},
 		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id), Unique: oneOf(g.rnd, nil, id)},

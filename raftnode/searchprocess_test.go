@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,7 +58,11 @@ func (r *search) instrument(c *Config) {
 			r.violation("%s applied entry %d of term %d: %v", id, l.Index, l.Term, err)
 		}
 	}
-	c.onEntry = func(index uint64, _ *trivetpb.Entry) {
+	c.clockSkew = func() time.Duration { return r.wrongClock.Load().skewOf(id) }
+	c.onEntry = func(index uint64, entry *trivetpb.Entry) {
+		if entry.GetLatestUnixMs() == 0 && slices.ContainsFunc(entry.GetCommands(), func(c *trivetpb.Command) bool { return c.GetOp() != nil }) {
+			r.lastTimeless.Store(time.Now().UnixNano())
+		}
 		p.applied.Store(index)
 		if index <= replayed { // a replay takes time, so that requests arrive during it
 			time.Sleep(r.scaled(300*time.Millisecond) / time.Duration(replayed)) // virtual

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,4 +45,77 @@ func TestKeyExpiresOnTimeDespiteTheLeadersWrongWallClock(t *testing.T) {
 			})
 		})
 	}
+}
+
+func realTimePut(key string, ttl time.Duration) *trivetpb.Command {
+	c := wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: []byte(key), TtlMs: uint64(ttl.Milliseconds())}))
+	c.RealTime = true
+	return c
+}
+
+func TestOneWrongClockDoesNotEndATTLEarlyWhileAVoterIsDown(t *testing.T) {
+	for _, ofLeader := range []bool{true, false} {
+		for _, skews := range [][2]time.Duration{{-time.Hour, 0}, {0, time.Hour}, {-time.Hour, time.Hour}, {time.Hour, -time.Hour}} {
+			t.Run(fmt.Sprint("leader=", ofLeader, skews), func(t *testing.T) {
+				var wrong atomic.Pointer[wrongClock]
+				runSim(t, 3, func(cfg *Config) {
+					cfg.clockSkew = func() time.Duration { return wrong.Load().skewOf(cfg.ID) }
+				}, func(s *sim) {
+					leader := s.leader()
+					s.awaitLevel(leader, store.Level)
+					s.crash(s.followers()[0].cfg.ID)
+					time.Sleep(time.Minute) // virtual: its reading expires
+					id := leader.cfg.ID
+					if !ofLeader {
+						id = s.followers()[0].cfg.ID
+					}
+					wrong.Store(&wrongClock{id, skews[0]})
+					time.Sleep(time.Second)
+					deadline := time.Now().Add(10 * time.Second)
+					require.Nil(s.t, simDo(s.t, leader, realTimePut("k", 10*time.Second), time.Second).Problem)
+					wrong.Store(&wrongClock{id, skews[1]})
+					time.Sleep(time.Until(deadline) - 2*time.Millisecond)
+					_, found, _ := leader.store.Get([]byte("k"))
+					require.True(s.t, found, "it expired early")
+					time.Sleep(100 * time.Millisecond)
+					_, found, _ = leader.store.Get([]byte("k"))
+					require.False(s.t, found, "it expired late")
+				})
+			})
+		}
+	}
+}
+
+func TestAnOutageCountsAgainstARealTimeTTLOnly(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.awaitLevel(s.leader(), store.Level)
+		pausing := realTimePut("pausing", 10*time.Second)
+		pausing.GetOp().GetPut().TtlPauses = true
+		for _, c := range []*trivetpb.Command{realTimePut("short", 10*time.Second), realTimePut("long", time.Hour), pausing} {
+			require.Nil(s.t, simDo(s.t, s.leader(), c, time.Second).Problem)
+		}
+		for _, id := range s.ids {
+			s.crash(id)
+		}
+		time.Sleep(time.Minute) // virtual
+		for _, id := range s.ids {
+			s.start(id)
+		}
+		for key, want := range map[string]bool{"short": false, "long": true, "pausing": true} {
+			touch := wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.TouchOp{Key: []byte(key)}))
+			require.Equal(s.t, want, simDo(s.t, s.up()[0], touch, 10*time.Second).Problem.GetCode() != trivetpb.Code_KEY_NOT_FOUND, key)
+		}
+	})
+}
+
+// A member of the previous release stops at a field that it does not know.
+func TestEntriesHaveNoLatestTimeBelowTheLevel(t *testing.T) {
+	var latest atomic.Uint64
+	runSim(t, 3, func(cfg *Config) {
+		cfg.HoldLevel = store.LevelRealTime - 1
+		cfg.onEntry = func(_ uint64, e *trivetpb.Entry) { latest.Or(e.GetLatestUnixMs()) }
+	}, func(s *sim) {
+		require.Nil(s.t, simPut(s.leader(), "k", "v", time.Second))
+		require.Zero(s.t, latest.Load())
+	})
 }

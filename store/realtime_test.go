@@ -1,7 +1,12 @@
 package store
 
 import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"trivet/internal/trivetpb"
 )
@@ -32,4 +37,130 @@ func withRealTTLs(t *testing.T) *Store {
 	atWall(t, s, 0, exactly(1000), realCommand(putFor("settled", 5000)))
 	atWall(t, s, 0, WallTime{}, realCommand(putFor("provisional", 5000)))
 	return s
+}
+
+// addRealTTLs writes n keys with a TTL of a minute, in entries that are small enough to defer nothing.
+func addRealTTLs(t testing.TB, s *Store, n int, now WallTime) {
+	for keys := range slices.Chunk(rand.Perm(n), 1000) {
+		var commands []*trivetpb.Command
+		for _, i := range keys {
+			commands = append(commands, realCommand(putFor(fmt.Sprint("session/", i), 60_000)))
+		}
+		atWall(t, s, 0, now, commands...)
+	}
+}
+
+func TestAMassExpiryIsBoundedAndHidesEveryOverdueKey(t *testing.T) {
+	s, later := storeAt(t, LevelRealTime), exactly(100_000)
+	addRealTTLs(t, s, 5000, exactly(1000))
+	item, _, _ := s.Get([]byte("session/998"))
+	results := atWall(t, s, 0, later, opCommand(putOp("other", "")), opCommand(touchOp("session/999")), keepAlive(item.Lease))
+	require.Nil(t, results[0].Problem)
+	require.Equal(t, trivetpb.Code_KEY_NOT_FOUND, results[1].Problem.GetCode())
+	require.Equal(t, trivetpb.Code_LEASE_NOT_FOUND, results[2].Problem.GetCode())
+	require.Less(t, s.Work(), uint64(2*datedShare))
+	require.Greater(t, s.Stats().Keys, uint64(4000))
+	require.Empty(t, s.Overdue(later, rangeOp("a", "s")))
+	require.NotEmpty(t, s.Overdue(later, rangeOp("session/9", "session0")))
+	for s.MayBeOverdue(later) {
+		atWall(t, s, 0, later, expire())
+		require.Less(t, s.Work(), uint64(EntryWork))
+	}
+	require.EqualValues(t, 1, s.Stats().Keys)
+}
+
+func TestProvisionalDeadlinesAreSettledInBoundedSteps(t *testing.T) {
+	s := storeAt(t, LevelRealTime)
+	addRealTTLs(t, s, 5000, WallTime{})
+	require.False(t, s.MayBeOverdue(WallTime{}))
+	for s.HasProvisional() {
+		atWall(t, s, 10_000, exactly(1_000_000), expire())
+		require.Less(t, s.Work(), uint64(EntryWork))
+	}
+	require.False(t, s.MayBeOverdue(exactly(1_050_000)))
+	require.Len(t, slices.Collect(s.state.real.keys.Due("", "", 1_050_001)), 5000)
+}
+
+func TestATouchRestartsTheDeadlineOfEveryKeyOfATTL(t *testing.T) {
+	s := storeAt(t, LevelRealTime)
+	atWall(t, s, 0, exactly(1000), realCommand(putFor("a", 5000)))
+	item, _, _ := s.Get([]byte("a"))
+	atWall(t, s, 0, exactly(2000), opCommand(leasePut("b", "", item.Lease)), opCommand(touchOp("a")))
+	require.Empty(t, s.Overdue(exactly(6999), rangeOp("", "")))
+	require.Equal(t, []string{"a", "b"}, restored(t, s).Overdue(exactly(7000), rangeOp("", "")))
+	info, err := VerifySnapshot(snapshotOf(t, s))
+	require.NoError(t, err)
+	keys, _ := info.Overdue(7000)
+	require.EqualValues(t, 2, keys)
+	require.Equal(t, s.HeapBytes(), info.HeapBytes)
+}
+
+func TestAnOverdueKeyGivesUpItsUniqueValue(t *testing.T) {
+	s := storeAt(t, LevelRealTime)
+	fine(t, s, 0, createIndex(indexSpec("id", "user/", true, "/id")))
+	addRealTTLs(t, s, 5000, exactly(1000))
+	atWall(t, s, 0, exactly(2000), realCommand(ttlPut("user/a", `{"id":"1"}`, 60_000)))
+	put := opCommand(putOp("user/b", `{"id":"1"}`))
+	results := atWall(t, s, 0, exactly(100_000), put, put)
+	require.True(t, results[0].Problem.IsDeferral())
+	require.Nil(t, results[1].Problem)
+}
+
+func TestTheTTLsOfQueuesAndPoolsOnlyPause(t *testing.T) {
+	s := storeAt(t, LevelRealTime)
+	for _, op := range []*trivetpb.Op{
+		enqueueOp("q", "", 5000), enqueueOp("q", "", 0), receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), VisibilityMs: 5000}),
+		putFor("queues/loaded/dead/1", 5000), putFor("pools/p/followers/f", 5000),
+	} {
+		require.Nil(t, atWall(t, s, 0, exactly(1000), realCommand(op))[0].Problem, "%v", op)
+	}
+	require.EqualValues(t, 4, s.Stats().Leases)
+	require.False(t, s.MayBeOverdue(exactly(MaxUnixMS)))
+}
+
+func TestBelowTheLevelTTLsOnlyPause(t *testing.T) {
+	s, add, both := storeAt(t, LevelRealTime-1), addOp("n", 1), putFor("both", 5000)
+	add.GetAdd().TtlMs, both.GetPut().ExpiresAtMs = 5000, 9000
+	results := atWall(t, s, 0, exactly(1000), realCommand(putFor("k", 5000)), opCommand(putOp("n", "0")), realCommand(add), opCommand(both))
+	require.Equal(t, trivetpb.Code_BAD_REQUEST, results[3].Problem.GetCode())
+	require.EqualValues(t, 1, s.Stats().Leases)
+
+	apply(t, s, levelEntry(LevelRealTime))
+	require.Nil(t, atWall(t, s, 0, exactly(2000), realCommand(touchFor("k", 9000)))[0].Problem)
+	require.False(t, s.MayBeOverdue(exactly(MaxUnixMS)), "a TTL keeps its kind")
+}
+
+// BenchmarkTTLs compares level 13 with level 12, in a store of 100,000 keys with a TTL and as many without.
+func BenchmarkTTLs(b *testing.B) {
+	const keys, perEntry = 100_000, 64
+	for _, kind := range []struct {
+		name string
+		op   func(i int) *trivetpb.Op
+	}{
+		{"put", func(i int) *trivetpb.Op { return putOp(fmt.Sprint("plain/", i), "1") }},
+		{"put with ttl", func(i int) *trivetpb.Op { return putFor(fmt.Sprint("session/", i), 60_000) }},
+		{"touch", func(i int) *trivetpb.Op { return touchOp(fmt.Sprint("session/", i)) }},
+	} {
+		for _, level := range []uint64{LevelRealTime - 1, LevelRealTime} {
+			b.Run(fmt.Sprintf("%s/level=%d", kind.name, level), func(b *testing.B) {
+				s, entries := storeAt(b, level), make([]*trivetpb.Entry, keys/perEntry)
+				addRealTTLs(b, s, keys, exactly(1000))
+				for i := range entries {
+					entries[i] = &trivetpb.Entry{UnixMs: 1000, LatestUnixMs: 1000}
+					for range perEntry {
+						entries[i].Commands = append(entries[i].Commands, realCommand(kind.op(rand.IntN(keys))))
+					}
+					apply(b, s, entries[i])
+				}
+				for i := 0; b.Loop(); i++ {
+					entry := entries[i%len(entries)]
+					entry.LatestUnixMs = uint64(1000 + i) // so that every deadline moves
+					if _, err := s.Apply(s.Index()+1, entry); err != nil {
+						b.Fatal(err)
+					}
+				}
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*perEntry), "ns/write")
+			})
+		}
+	}
 }

@@ -50,6 +50,11 @@ func itemKinds() []itemKind {
 		keys("keys", putOp),
 		keys("long keys", func(key, value string) *trivetpb.Op { return putOp(key+value[:min(len(value), 3500)], "") }),
 		keys("keys with a TTL", func(key, value string) *trivetpb.Op { return ttlPut(key, value, hourMS) }),
+		keys("keys with a real-time TTL", func(key, value string) *trivetpb.Op {
+			op := ttlPut(key, value, hourMS)
+			op.GetPut().ExpiresAtMs = future
+			return op
+		}),
 		keys("keys with expires_at", func(key, value string) *trivetpb.Op { return datedPut(key, value, future) }),
 		keys("keys of one lease", func(key, value string) *trivetpb.Op { return leasePut(key, value, sharedLease) }),
 		documents("patched documents"),
@@ -169,7 +174,7 @@ func TestReservedBytesDependOnlyOnTheState(t *testing.T) {
 		require.Equal(t, want, restored(t, s).Stats().ReservedBytes, "%s, after an undo and in a snapshot", k.name)
 
 		sources := []*Store{s}
-		if k.name != "unique jobs" { // level 8 has no unique jobs
+		if k.name != "unique jobs" && k.name != "keys with a real-time TTL" { // level 8 has neither
 			sources = append(sources, fill(levelReserve-1))
 		}
 		for _, source := range sources {
@@ -198,7 +203,7 @@ func setAutomaticQuota(t *testing.T, s *Store, level uint64) {
 func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 	longtest.Skip(t)
 	for _, k := range itemKinds() {
-		if k.name == "unique jobs" || k.name == "long keys" { // unique jobs need the newer level, and long keys have no large values
+		if k.name == "unique jobs" || k.name == "keys with a real-time TTL" || k.name == "long keys" { // two need a newer level, and long keys have no large values
 			continue
 		}
 		accepted := func(level uint64, automatic bool) (int, *Store) {

@@ -1,0 +1,87 @@
+package httpapi
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/trivetpb"
+	"trivet/raftnode"
+	"trivet/store"
+)
+
+func TestResponsesReportTheEarlierDeadlineOfATTL(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.node.unixMS = testDeadlineMS
+	d.expect("PUT /v1/kv/real?ttl=1m", "", 201, `"remaining_ms":60000`)
+	d.expect("PUT /v1/kv/limited?ttl=1m&expires_at=2030-01-01T00:00:30Z", "", 201, `"remaining_ms":30000`)
+	d.expect("POST /v1/txn", `{"then":[{"op":"put","key":"pausing","value":"","ttl":"1m","ttl_pauses":true}]}`, 200, `"remaining_ms":60000`)
+
+	d.node.unixMS += 20_000 // an outage
+	for key, want := range map[string]string{"real": "40000", "limited": "10000", "pausing": "60000"} {
+		require.Equal(t, want, d.do("GET", "/v1/kv/"+key, "").header.Get("Trivet-Remaining"), key)
+	}
+	d.expect("GET /v1/leases", "", 200, `"ttl":"1m0s","remaining":"40s","deadline":"2030-01-01T00:01:00Z"…"ttl":"1m0s","remaining":"1m0s","key_count"`)
+	lines := d.do("GET", "/v1/kv?prefix=&expiry=true", "", "Accept: application/x-ndjson").body
+	require.Contains(t, lines, `"expires_at":"2030-01-01T00:00:30Z","deadline":"2030-01-01T00:00:30Z","ttl":"1m0s"`)
+	require.Contains(t, lines, `"expires_at":"2030-01-01T00:01:20Z","ttl":"1m0s"`)
+	d.expect("POST /v1/kv/limited?touch=true", "", 200, `"remaining_ms":60000`)
+	require.Equal(t, "60000", d.do("GET", "/v1/kv/limited", "").header.Get("Trivet-Remaining"))
+}
+
+func TestAReadWaitsForTheClocksOnlyIfItsKeyMayHaveExpired(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.node.unixMS = testDeadlineMS
+	d.expect("PUT /v1/kv/short?ttl=1m", "", 201, "")
+	d.expect("PUT /v1/kv/long?ttl=1h", "", 201, "")
+	d.node.unixMS += 120_000
+	rounds := 0
+	d.node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
+		proof := raftnode.Proof{Consistency: o.Consistency, Proven: true, Time: d.node.WallTime()}
+		if rounds++; rounds <= 3 {
+			proof.Time.MajorityMS = 0
+		}
+		return proof, nil
+	}
+	require.Equal(t, 200, d.do("GET", "/v1/kv/long", "").status)
+	require.Equal(t, 1, rounds)
+	require.Equal(t, 404, d.do("GET", "/v1/kv/short", "").status)
+}
+
+func TestTTLsPauseUntilTheLevelRises(t *testing.T) {
+	d := dataServer{openDoor(t, newSoloNodeAt(store.LevelRealTime-1), Config{})}
+	d.node.advance(t, time.Minute)
+	d.node.unixMS = testDeadlineMS
+	var logged string
+	d.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+		logged = commands[0].String()
+		return d.node.apply(commands, nil)
+	}
+	requests := map[string]string{
+		"PUT /v1/kv/a?ttl=1m":                 "",
+		"PUT /v1/kv/b?ttl=1m&ttl_pauses=true": "",
+		"POST /v1/txn":                        `{"then":[{"op":"put","key":"c","value":"","ttl":"1m","ttl_pauses":true}]}`,
+	}
+	send := func(request string) response {
+		method, target, _ := strings.Cut(request, " ")
+		r := d.do(method, target, requests[request], "Idempotency-Key: "+strings.ReplaceAll(request, " ", ""))
+		require.Less(t, r.status, 300, r.body)
+		return r
+	}
+	for request := range requests {
+		send(request)
+		require.NotRegexp(t, "ttl_pauses:|real_time:", logged, "a member of the previous release would stop")
+	}
+	require.Contains(t, d.do("PUT", "/v1/kv/d?ttl=1m&expires_at="+testDeadline, "").body, "upgrading")
+
+	raise := &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.LevelRealTime}}
+	_, err := d.node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_Marker{Marker: raise}}}, nil)
+	require.NoError(t, err)
+	for request := range requests {
+		require.Equal(t, "true", send(request).header.Get("Trivet-Replayed"), request)
+	}
+	require.NotContains(t, d.do("GET", "/v1/leases", "").body, "deadline")
+}
