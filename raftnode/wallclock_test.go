@@ -103,7 +103,11 @@ func TestAnOutageCountsAgainstARealTimeTTLOnly(t *testing.T) {
 		}
 		for key, want := range map[string]bool{"short": false, "long": true, "pausing": true} {
 			touch := wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.TouchOp{Key: []byte(key)}))
-			require.Equal(s.t, want, simDo(s.t, s.up()[0], touch, 10*time.Second).Problem.GetCode() != trivetpb.Code_KEY_NOT_FOUND, key)
+			ctx, cancel := within(10 * time.Second)
+			results, err := s.up()[0].Propose(ctx, []*trivetpb.Command{touch})
+			cancel()
+			require.NoError(s.t, err)
+			require.Equal(s.t, want, results[0].Problem == nil, key)
 		}
 	})
 }
@@ -112,7 +116,7 @@ func TestAnOutageCountsAgainstARealTimeTTLOnly(t *testing.T) {
 func TestEntriesHaveNoLatestTimeBelowTheLevel(t *testing.T) {
 	var latest atomic.Uint64
 	runSim(t, 3, func(cfg *Config) {
-		cfg.HoldLevel = store.LevelRealTime - 1
+		cfg.firstLevel, cfg.HoldLevel = store.LevelRealTime-1, store.LevelRealTime-1
 		cfg.onEntry = func(_ uint64, e *trivetpb.Entry) { latest.Or(e.GetLatestUnixMs()) }
 	}, func(s *sim) {
 		require.Nil(s.t, simPut(s.leader(), "k", "v", time.Second))
