@@ -102,8 +102,8 @@ func Unique(key string) DelayOption {
 }
 
 // Replace makes an enqueue with a [Unique] key delete the job with that key, instead of keeping it. That includes a
-// job that waits for a retry, but not one that is running or dead. The new job has its own ID, payload and schedule.
-// Replace needs write permission for the queue.
+// job that waits for a retry, but not a dead letter. A running job may finish its attempt, and is deleted instead of
+// being retried. The new job has its own ID, payload and schedule. Replace needs write permission for the queue.
 func Replace() DelayOption { return DelayOption{func(p *params) { p.replace = true }} }
 
 // EnqueueResult is the result of OpEnqueue.
@@ -112,7 +112,7 @@ type EnqueueResult struct {
 	ID string
 	// Merged is set if the job already existed; see [Unique].
 	Merged bool
-	// With [Replace], Replaced is set if a job was deleted, and Running if a job with the key is running.
+	// With [Replace], Replaced is set if a job was deleted, and Running if a job with the key is running its last attempt.
 	Replaced, Running bool
 }
 
@@ -122,7 +122,7 @@ func enqueueResultOf(r *trivetpb.JobResult) *EnqueueResult {
 
 // DeleteUniqueResult is the result of OpDeleteUnique.
 type DeleteUniqueResult struct {
-	// Deleted is set if a job was deleted, and Running if a job with the key is running, and so could not be.
+	// Deleted is set if a job was deleted, and Running if a job with the key is running its last attempt.
 	Deleted, Running bool
 }
 

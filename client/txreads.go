@@ -9,7 +9,8 @@ import (
 )
 
 // Query is like [Client.Query], and the commit requires that its results are unchanged: that no document was added
-// to them, changed or removed. With a Limit, that concerns only the part of the index up to the last result.
+// to them, changed or removed. With a Limit, that concerns only the part of the index up to the last result,
+// and whether more results follow.
 //
 // The results do not reflect the writes of this Tx, so Query returns [ErrBadRequest] if the Tx has written a key
 // under the index's prefix before the loop began. If Query fails, the update writes nothing.

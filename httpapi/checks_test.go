@@ -74,8 +74,21 @@ func TestTheChecksOfAListingCoverItsPagesAndNothingElse(t *testing.T) {
 		require.Less(t, d.do([]string{"PUT", "DELETE"}[r.IntN(2)], "/v1/kv/"+key, "").status, 300)
 		d.expect("POST /v1/txn", ifUnchanged(checks...), 200, fmt.Sprint(`"succeeded":`, slices.Equal(whole.Items, list("").Items)))
 		if again := list(query); !grouped && first.Next != "" {
-			d.expect("POST /v1/txn", ifUnchanged(first.Check), 200, fmt.Sprint(`"succeeded":`, slices.Equal(first.Items, again.Items)))
+			d.expect("POST /v1/txn", ifUnchanged(first.Check), 200, fmt.Sprint(`"succeeded":`, slices.Equal(first.Items, again.Items) && again.Next != ""))
 		}
+	}
+}
+
+func TestTheCheckOfAListingFailsOnceItHasNoNextPage(t *testing.T) {
+	d := newDataServer(t, Config{})
+	for query, beyond := range map[string]string{"reverse=false": "k/3", "reverse=true": "k/1", "delimiter=/": "k/3/a"} {
+		var page checkedPage
+		d.node.put(t, "k/2", "", beyond, "")
+		d.expect("GET /v1/kv?prefix=k/&check=true&limit=1&"+query, "", 200, `"next"`).loosely(t, &page)
+		d.node.put(t, beyond, "changed")
+		d.expect("POST /v1/txn", ifUnchanged(page.Check), 200, `"succeeded":true`)
+		require.Less(t, d.do("DELETE", "/v1/kv/"+beyond, "").status, 300)
+		d.expect("POST /v1/txn", ifUnchanged(page.Check), 200, `"succeeded":false`)
 	}
 }
 
@@ -143,6 +156,8 @@ func TestChecksAndReplacementsNeedTheirPermissions(t *testing.T) {
 	d.expect("POST /v1/txn", ifUnchanged(prices.Check), 200, `"succeeded":true`, token)
 	d.expect("POST /v1/txn", ifUnchanged(emails.Check), 403, "", token)
 	d.expect("POST /v1/txn", ifUnchanged(users.Check), 403, "", token)
+	beyond := &trivetpb.Compare{Range: store.PrefixRange([]byte("items/")), Unchanged: &trivetpb.Observation{NextKeys: store.PrefixRange([]byte("users/"))}}
+	d.expect("POST /v1/txn", ifUnchanged(beyond.Check()), 403, "", token)
 	d.expect("POST /v1/batch", `{"ops":[{"op":"query","index":"email","query":{}},{"op":"query","index":"price","query":{}}]}`, 200, `[{"status":403,…{"status":200,`, token)
 
 	d.expect("POST /v1/queues/q/jobs", `{"json":1,"unique":"u"}`, 201, "", token)

@@ -60,6 +60,7 @@ func (r *search) runBursts() {
 		r.background.Go(func() { r.watchKeys(ctx) })
 		r.background.Go(func() { r.changeOwners(ctx) })
 		r.background.Go(func() { r.indexDocuments(ctx) })
+		r.background.Go(func() { r.replaceJobs(ctx) })
 	}
 
 	// Half of the seeds use a few kinds of fault, which makes each combination of those likely.

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,14 +35,15 @@ func (r *search) indexDocuments(ctx context.Context) {
 }
 
 // checkQuery queries a member's index, which may be out of date, and sends a transaction that depends on the result.
-// The transaction also reads the documents, which must be those of the query if its check holds.
+// The transaction also reads the documents, which must be those of the query if its check holds. If the page had a
+// next page, there must be more documents.
 func (r *search) checkQuery(rnd *random, n *Node, index string) {
 	view, err := n.store.View(0)
 	if err != nil {
 		return
 	}
 	defer view.Close()
-	page, p := view.Query(index, store.IndexQuery{Check: true})
+	page, p := view.Query(index, store.IndexQuery{Check: true, NoCount: true, Limit: rnd.Intn(3)})
 	if p != nil || n.store.Level() < store.Level {
 		return
 	}
@@ -53,15 +53,20 @@ func (r *search) checkQuery(rnd *random, n *Node, index string) {
 	if !result.GetSucceeded() {
 		return // the check also fails while a restored index is being built
 	}
-	before, after := map[string]uint64{}, map[string]uint64{}
+	// The field is one digit at the start of the document, so these texts sort like the index.
+	describe := func(key string, value []byte, revision uint64) string {
+		return fmt.Sprintf("%.6s %s@%d %d", value, key, revision, len(value))
+	}
+	var before, after []string
 	for _, item := range page.Items {
-		before[item.Key] = item.ModRevision
+		before = append(before, describe(item.Key, item.Value, item.ModRevision))
 	}
 	for _, item := range result.Results[0].GetRange().GetItems() {
-		after[string(item.Key)] = item.ModRevision
+		after = append(after, describe(string(item.Key), item.Value, item.ModRevision))
 	}
-	if !maps.Equal(before, after) {
-		r.violation("the check of a query that returned %v held for the documents %v", before, after)
+	slices.Sort(after)
+	if more := len(after) > len(before); more != (page.Next != nil) || !slices.Equal(before, after[:min(len(before), len(after))]) {
+		r.violation("the check of a query that returned %q and the next page %q held for the documents %q", before, page.Next, after)
 	}
 }
 

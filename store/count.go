@@ -77,14 +77,14 @@ type ranked interface {
 
 // ranks returns the number of keys of a tree in [start, end).
 func ranks(t ranked, start, end string) int {
-	rank := func(key string) int {
-		return sort.Search(t.Len(), func(i int) bool {
-			return t.KeyAt(i) >= key
-		})
-	}
 	to := t.Len()
 	if end != "" {
-		to = rank(end)
+		to = rankIn(t, end)
 	}
-	return max(0, to-rank(start))
+	return max(0, to-rankIn(t, start))
+}
+
+// rankIn returns the number of keys of a tree that are less than key.
+func rankIn(t ranked, key string) int {
+	return sort.Search(t.Len(), func(i int) bool { return t.KeyAt(i) >= key })
 }

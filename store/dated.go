@@ -239,7 +239,10 @@ func yieldNamed(op *trivetpb.Op, skipOverwrites bool, yield func([]byte, *trivet
 		return yield(op.Patch.GetKey(), nil)
 	case *trivetpb.Op_Txn:
 		stops := func(inner *trivetpb.Op) bool { return !yieldNamed(inner, skipOverwrites, yield) }
-		return !slices.ContainsFunc(op.Txn.GetIf(), func(c *trivetpb.Compare) bool { return !yield(c.GetKey(), c.GetRange()) }) &&
+		return !slices.ContainsFunc(op.Txn.GetIf(), func(c *trivetpb.Compare) bool {
+			next := c.GetUnchanged().GetNextKeys()
+			return !yield(c.GetKey(), c.GetRange()) || next != nil && !yield(nil, next)
+		}) &&
 			!slices.ContainsFunc(op.Txn.GetThen(), stops) && !slices.ContainsFunc(op.Txn.GetElse(), stops)
 	}
 	return true

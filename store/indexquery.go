@@ -56,7 +56,7 @@ type IndexPage struct {
 	// Count is the number of all matches, regardless of After, Offset and Limit.
 	Count uint64
 	// Check holds while the part of the index that the page covers is unchanged: from After to the last item, or to
-	// the end if there is no Next. With Count, it covers all matches.
+	// the end if there is no Next. If there is one, more matches must still follow. With Count, it covers all matches.
 	Check *trivetpb.Compare
 }
 

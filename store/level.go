@@ -151,6 +151,11 @@ const (
 	// levelReads evicts by size and time of use, which reports of reads renew (lastread.go). It also meets nested
 	// quotas from the innermost, and refuses a write before it evicts for it.
 	levelReads = 13
+	// levelCancel makes the replacement or deletion of a unique key cancel a job in flight, and win over the earlier
+	// operations of its transaction (queuecancel.go).
+	levelCancel = 13
+	// levelWholeChecks makes a check cover values and the existence of a next page, and not pay for deleted keys.
+	levelWholeChecks = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -191,6 +196,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	}
 	if c.GetReadReport() != nil {
 		return levelReads, readReportsFeature
+	}
+	if what := nextPagesIn(c.GetOp()); what != "" {
+		return levelWholeChecks, what
 	}
 	return MinLevel, "writes"
 }

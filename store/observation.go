@@ -13,9 +13,13 @@ import (
 )
 
 // A checked read returns a comparison that holds while the keys that the read covered are unchanged. The comparison
-// carries their number and a digest of their names and revisions, which the transaction computes again. The state
+// carries their number and a digest of their items, which the transaction computes again. The state
 // thus keeps nothing about reads, and a check needs no history. A digest is used rather than the revision of the
 // read because a restore can replace keys with others of lower revisions.
+//
+// Below levelWholeChecks, the digest covers only names and revisions, and the next page is not covered. Such a check
+// fails once the level has risen, because its digest differs, and its caller reads again. The exception is that of an
+// empty page, which means the same at every level.
 
 // MaxCheckedKeys is the maximum number of keys in one check. It is part of the state machine and must never change.
 const MaxCheckedKeys = 100_000
@@ -26,42 +30,90 @@ const (
 	entryCheckWork = 3
 	// spanCheckWork is for finding the ends of one range of entries.
 	spanCheckWork = 32
+	// itemCheckWork is for hashing an item. Only one of at most keyindex.MaxRecord bytes can lack a cached hash. Which
+	// ones do differs between members, so all are charged.
+	itemCheckWork = 1 + keyindex.MaxRecord/hashedPerWork
 )
 
-// observer sums up the keys of an observation. It stops once it has seen more than limit keys.
-type observer struct{ limit, count, digest uint64 }
+// maxStaleChecked is the number of stale index entries that a command may pass in one range. They cannot be skipped
+// by rank, so a command that meets more is deferred until background work has removed them. It is part of the state
+// machine and must never change.
+const maxStaleChecked = 1 << 14
 
-func (o *observer) add(c *keyindex.Chain, v *keyindex.Version) (more bool) {
-	o.count++
-	o.digest += mix(hashItem, textHash(c.Key()), v.Mod)
-	return o.count <= o.limit
+// observe returns the number and the digest of the keys in a range or, unless x is nil, in the entries of x. It stops
+// once it has seen more than limit keys. The caller must check the budget.
+func (r *reading) observe(keys *trivetpb.KeyRange, x *index, entries *trivetpb.EntryRange, limit uint64) (count, digest uint64) {
+	whole := r.level >= levelWholeChecks
+	visit := func(c *keyindex.Chain, v *keyindex.Version) bool {
+		if !r.budget.walk(uint64(len(c.Key())) / comparedAsKey) {
+			return false
+		}
+		if count++; whole {
+			r.budget.charge(itemCheckWork)
+			digest += hashOf(c.Key(), v)
+		} else {
+			digest += mix(hashItem, textHash(c.Key()), v.Mod)
+		}
+		return count <= limit
+	}
+	switch {
+	case x != nil:
+		r.scanEntries(x, entries.Prefixes, entries, visit)
+	case whole:
+		r.scanLive(keys, visit)
+	default:
+		r.scan(keys, false, visit)
+	}
+	return count, digest
 }
 
-// observe sums up a range of keys or, unless x is nil, the entries of x. The caller must check the budget.
-func (r *reading) observe(keys *trivetpb.KeyRange, x *index, entries *trivetpb.EntryRange, limit uint64) observer {
-	o := observer{limit: limit}
-	visit := func(c *keyindex.Chain, v *keyindex.Version) bool {
-		return r.budget.walk(uint64(len(c.Key()))/comparedAsKey) && o.add(c, v)
-	}
-	if x == nil {
-		r.scan(keys, false, visit)
-		return o
-	}
-	start, end := keyindex.NewChain(string(entries.StartKey)), keyindex.NewChain(string(entries.EndKey))
-	for rest := entries.Prefixes; len(rest) > 0 && r.budget.walk(spanCheckWork); {
-		prefix, n := protowire.ConsumeBytes(rest) // checkObservation has parsed them
-		rest = rest[n:]
-		from := x.entries.Rank(indextree.Entry{Values: string(prefix) + string(entries.StartValues), Chain: start})
-		to := x.entries.Rank(indextree.Entry{Values: string(prefix) + string(entries.EndValues), Chain: end})
+// scanEntries calls visit for the document of each entry that has one of the prefixes and is within the bounds, until
+// visit returns false or the budget is exhausted.
+func (r *reading) scanEntries(x *index, prefixes []byte, bounds *trivetpb.EntryRange, visit func(*keyindex.Chain, *keyindex.Version) bool) {
+	start, end := keyindex.NewChain(string(bounds.StartKey)), keyindex.NewChain(string(bounds.EndKey))
+	for stale := 0; len(prefixes) > 0 && r.budget.walk(spanCheckWork); {
+		prefix, n := protowire.ConsumeBytes(prefixes) // checkObservation has parsed them
+		prefixes = prefixes[n:]
+		from := x.entries.Rank(indextree.Entry{Values: string(prefix) + string(bounds.StartValues), Chain: start})
+		to := x.entries.Rank(indextree.Entry{Values: string(prefix) + string(bounds.EndValues), Chain: end})
 		for cursor := x.entries.Cursor(); from < to; from++ {
 			c := cursor.At(from).Chain
+			v := r.at(c) // a stale entry has no version
+			if stale += int(bit(v == nil)); stale > maxStaleChecked && r.writer != nil && r.level >= levelWholeChecks {
+				r.budget.light = true // the work so far exceeds lightWork, so this defers the command
+			}
 			r.budget.charge(entryCheckWork)
-			if v := r.at(c); !r.budget.walk(1) || v != nil && !visit(c, v) { // a stale entry has no version
-				return o
+			if !r.budget.walk(1) || v != nil && !visit(c, v) {
+				return
 			}
 		}
 	}
-	return o
+}
+
+// hasNextPage reports whether any key follows a page that had a next page. Which keys follow does not matter, so
+// changes beyond the page cause no conflict until they leave it as the last one.
+func (r *reading) hasNextPage(seen *trivetpb.Observation, x *index) (found bool) {
+	first := func(*keyindex.Chain, *keyindex.Version) bool { found = true; return false }
+	if x == nil {
+		r.scanLive(seen.NextKeys, first)
+	} else {
+		r.scanEntries(x, seen.Entries.Prefixes, seen.NextEntries, first)
+	}
+	return found
+}
+
+func hadNextPage(seen *trivetpb.Observation) bool {
+	return seen.GetNextKeys() != nil || seen.GetNextEntries() != nil
+}
+
+// nextPagesIn returns what in the operation needs levelWholeChecks; "" if nothing does.
+func nextPagesIn(op *trivetpb.Op) string {
+	for _, c := range op.GetTxn().GetIf() {
+		if hadNextPage(c.GetUnchanged()) {
+			return "checks that cover the next page"
+		}
+	}
+	return inBranches(op, nextPagesIn)
 }
 
 // unchanged evaluates a comparison with an observation. The result is invalid if the budget is exhausted.
@@ -81,24 +133,27 @@ func (r *reading) unchanged(c *trivetpb.Compare) bool {
 			return false
 		}
 	}
-	now := r.observe(c.Range, x, seen.Entries, seen.Count)
-	return now.count == seen.Count && now.digest == seen.Digest
+	count, digest := r.observe(c.Range, x, seen.Entries, seen.Count)
+	return count == seen.Count && digest == seen.Digest && (!hadNextPage(seen) || r.hasNextPage(seen, x))
 }
 
-// Observe returns a comparison that holds while a range has the keys that it has in the View, with the same revisions.
-// It fails if there are more than MaxCheckedKeys.
-func (v *View) Observe(keys *trivetpb.KeyRange) (*trivetpb.Compare, *trivetpb.Problem) {
-	return v.comparison(keys, nil, nil)
+// Observe returns a comparison that holds while a range has the items that it has in the View and, unless next is nil,
+// while the range next has any key. It fails if there are more than MaxCheckedKeys.
+func (v *View) Observe(keys, next *trivetpb.KeyRange) (*trivetpb.Compare, *trivetpb.Problem) {
+	return v.comparison(keys, nil, &trivetpb.Observation{NextKeys: next})
 }
 
-func (v *View) comparison(keys *trivetpb.KeyRange, x *index, entries *trivetpb.EntryRange) (*trivetpb.Compare, *trivetpb.Problem) {
+// comparison completes an observation that has its ranges.
+func (v *View) comparison(keys *trivetpb.KeyRange, x *index, seen *trivetpb.Observation) (*trivetpb.Compare, *trivetpb.Problem) {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
-	o := v.observe(keys, x, entries, MaxCheckedKeys)
-	if o.count > MaxCheckedKeys {
+	if v.level < levelWholeChecks {
+		seen.NextKeys, seen.NextEntries = nil, nil
+	}
+	if seen.Count, seen.Digest = v.observe(keys, x, seen.Entries, MaxCheckedKeys); seen.Count > MaxCheckedKeys {
 		return nil, TooManyToCheck()
 	}
-	return &trivetpb.Compare{Range: keys, Unchanged: &trivetpb.Observation{Count: o.count, Digest: o.digest, Entries: entries}}, nil
+	return &trivetpb.Compare{Range: keys, Unchanged: seen}, nil
 }
 
 // TooManyToCheck returns the problem of a checked read that covers more than MaxCheckedKeys.
@@ -110,7 +165,8 @@ func TooManyToCheck() *trivetpb.Problem {
 
 // covered returns the entries on which a page of a valid query depends. last is the page's last entry, as the
 // query's matches have it, or the zero Entry if the page is the last one.
-func (x *index) covered(q IndexQuery, last indextree.Entry) *trivetpb.EntryRange {
+func (x *index) covered(q IndexQuery, last indextree.Entry) *trivetpb.Observation {
+	seen := new(trivetpb.Observation)
 	prefixes, startValues, endValues, _ := x.bounds(q)
 	if q.In == nil { // the positions of such a query include the values of Equal
 		prefixes, startValues, endValues = []string{""}, prefixes[0]+startValues, prefixes[0]+endValues
@@ -128,19 +184,23 @@ func (x *index) covered(q IndexQuery, last indextree.Entry) *trivetpb.EntryRange
 		switch {
 		case last.Chain == nil:
 		case q.Reverse:
-			start = entryBound{last.Values, last.Chain.Key()}
+			edge := entryBound{last.Values, last.Chain.Key()}
+			start, seen.NextEntries = edge, entriesBetween(start, edge)
 		default:
-			end = entryBound{last.Values, last.Chain.Key() + "\x00"}
+			edge := entryBound{last.Values, last.Chain.Key() + "\x00"}
+			end, seen.NextEntries = edge, entriesBetween(edge, end)
 		}
 	}
-	entries := &trivetpb.EntryRange{
-		Index: x.spec.Name, Definition: x.digest,
-		StartValues: []byte(start.values), StartKey: []byte(start.key), EndValues: []byte(end.values), EndKey: []byte(end.key),
-	}
+	seen.Entries = entriesBetween(start, end)
+	seen.Entries.Index, seen.Entries.Definition = x.spec.Name, x.digest
 	for _, prefix := range prefixes {
-		entries.Prefixes = protowire.AppendString(entries.Prefixes, prefix)
+		seen.Entries.Prefixes = protowire.AppendString(seen.Entries.Prefixes, prefix)
 	}
-	return entries
+	return seen
+}
+
+func entriesBetween(start, end entryBound) *trivetpb.EntryRange {
+	return &trivetpb.EntryRange{StartValues: []byte(start.values), StartKey: []byte(start.key), EndValues: []byte(end.values), EndKey: []byte(end.key)}
 }
 
 // entryBound is a position in an index. An empty key precedes all entries with the same values.
@@ -172,10 +232,10 @@ func checkObservation(c *trivetpb.Compare) *trivetpb.Problem {
 	if c.Unchanged == nil {
 		return nil
 	}
-	e := c.Unchanged.Entries
+	e, nextKeys, nextEntries := c.Unchanged.Entries, c.Unchanged.NextKeys, c.Unchanged.NextEntries
 	valid := c.Range != nil && c.Target == 0 && c.Relation == 0 && c.Number == 0 && len(c.Value) == 0 && !c.OrMissing &&
-		c.Unchanged.Count <= MaxCheckedKeys &&
-		max(len(e.GetStartValues()), len(e.GetEndValues())) <= maxBoundBytes && max(len(e.GetStartKey()), len(e.GetEndKey())) <= MaxKeyBytes+1
+		c.Unchanged.Count <= MaxCheckedKeys && validBounds(e) && validBounds(nextEntries) &&
+		(nextKeys == nil || e == nil && checkRange(nextKeys) == nil) && (nextEntries == nil || e != nil)
 	for rest, prefixes := e.GetPrefixes(), 0; valid && len(rest) > 0; prefixes++ {
 		prefix, n := protowire.ConsumeBytes(rest)
 		valid, rest = n > 0 && len(prefix) <= maxBoundBytes && prefixes < MaxInValues, rest[max(n, 0):]
@@ -184,4 +244,8 @@ func checkObservation(c *trivetpb.Compare) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, `"unchanged" is not the "check" of a read`)
 	}
 	return nil
+}
+
+func validBounds(e *trivetpb.EntryRange) bool {
+	return max(len(e.GetStartValues()), len(e.GetEndValues())) <= maxBoundBytes && max(len(e.GetStartKey()), len(e.GetEndKey())) <= MaxKeyBytes+1
 }

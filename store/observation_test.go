@@ -72,7 +72,7 @@ func TestTheCheckOfAQueryHoldsExactlyWhileItsPageIsUnchanged(t *testing.T) {
 			for _, it := range again.Items {
 				items = append(items, fmt.Sprint(it.Key, "@", it.ModRevision))
 			}
-			return items
+			return append(items, fmt.Sprint(again.Next != nil))
 		}
 		before := learned()
 		for range 1 + r.IntN(3) {
@@ -116,9 +116,9 @@ func TestChecksAreLimitedInSizeAndChargedAsWork(t *testing.T) {
 		}
 		do(t, s, txnOp(ops...))
 	}
-	_, p := view(t, s, 0).Observe(&trivetpb.KeyRange{End: fmt.Append(nil, MaxCheckedKeys+1)})
+	_, p := view(t, s, 0).Observe(&trivetpb.KeyRange{End: fmt.Append(nil, MaxCheckedKeys+1)}, nil)
 	require.Equal(t, trivetpb.Code_TOO_LARGE, p.GetCode())
-	largest, p := view(t, s, 0).Observe(&trivetpb.KeyRange{End: fmt.Append(nil, MaxCheckedKeys)})
+	largest, p := view(t, s, 0).Observe(&trivetpb.KeyRange{End: fmt.Append(nil, MaxCheckedKeys)}, nil)
 	require.Nil(t, p)
 	require.True(t, stillHolds(t, s, largest))
 	require.GreaterOrEqual(t, s.Work(), uint64(MaxCheckedKeys))
@@ -126,16 +126,99 @@ func TestChecksAreLimitedInSizeAndChargedAsWork(t *testing.T) {
 	// A range that has grown since the read is not scanned to its end.
 	largest.Unchanged.Count = 10
 	require.False(t, stillHolds(t, s, largest))
-	require.Less(t, s.Work(), uint64(100))
+	require.Less(t, s.Work(), uint64(100+rankWalk))
 }
 
 func TestChecksAndReplacedJobsNeedTheirLevel(t *testing.T) {
 	s, replace := storeAt(t, levelChecks-1), enqueueOp("q", "", 0)
 	replace.GetEnqueue().Unique, replace.GetEnqueue().Replace = []byte("u"), true
-	check, _ := view(t, s, 0).Observe(&trivetpb.KeyRange{})
+	check, _ := view(t, s, 0).Observe(&trivetpb.KeyRange{}, nil)
 	for _, op := range []*trivetpb.Op{checkedOp(check), replace, deleteUniqueOp("u")} {
 		for _, op := range []*trivetpb.Op{op, txnOp(op)} {
 			require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(op)).Detail, "upgraded")
 		}
+	}
+}
+
+// fillAndDelete stores and deletes n documents with a prefix.
+func fillAndDelete(t *testing.T, s *Store, prefix string, n int) {
+	for first := 0; first < n; first += 1000 {
+		var ops []*trivetpb.Op
+		for i := first; i < min(first+1000, n); i++ {
+			ops = append(ops, putOp(fmt.Sprint(prefix, i), `{"author":1}`))
+		}
+		do(t, s, txnOp(ops...))
+	}
+	do(t, s, &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: PrefixRange([]byte(prefix))}}})
+}
+
+func TestTheCheckOfAListingDoesNotPayForDeletedKeys(t *testing.T) {
+	s, page, rest := storeAt(t, Level), PrefixRange([]byte("a/")), PrefixRange([]byte("b/"))
+	do(t, s, txnOp(putOp("a/2", ""), putOp("a/4", ""), putOp("b/2", "")))
+	check, _ := view(t, s, 0).Observe(page, rest)
+	require.True(t, stillHolds(t, s, check))
+	work := s.Work()
+	for i, prefix := range []string{"a/1/", "a/3/", "a/5/", "b/1/", "b/3/"} {
+		fillAndDelete(t, s, prefix, rankWalk-1+i*i*i*30)
+		require.True(t, stillHolds(t, s, check))
+		require.Equal(t, work, s.Work())
+	}
+	for _, key := range []string{"a/1/5", "a/3/7", "a/5/9", "a/6"} {
+		do(t, s, putOp(key, ""))
+		require.False(t, stillHolds(t, s, check), key)
+		do(t, s, deleteOp(key))
+	}
+	do(t, s, deleteOp("b/2"))
+	require.False(t, stillHolds(t, s, check))
+	do(t, s, putOp("b/3/999", ""))
+	require.True(t, stillHolds(t, s, check))
+}
+
+func TestTheCheckOfAQueryWaitsForTheRemovalOfManyStaleEntries(t *testing.T) {
+	longtest.Skip(t)
+	s := storeAt(t, Level)
+	fine(t, s, 0, createIndex(decimalIndex("i", false, "/author")))
+	page, _ := view(t, s, 0).Query("i", IndexQuery{Check: true})
+	fillAndDelete(t, s, "a/", 3*maxStaleChecked)
+	require.Equal(t, trivetpb.NewDeferral().Detail, at(t, s, 0, opCommand(checkedOp(page.Check))).Problem.GetDetail())
+	require.Less(t, s.Work(), uint64(5*maxStaleChecked))
+	for s.state.hasSteps() {
+		fine(t, s, 0, expire())
+	}
+	require.True(t, stillHolds(t, s, page.Check))
+}
+
+func TestACheckCoversValues(t *testing.T) {
+	free, taken := storeAt(t, Level), storeAt(t, Level)
+	do(t, free, putOp("seat", "free"))
+	do(t, taken, putOp("seat", "gone"))
+	check, _ := view(t, free, 0).Observe(&trivetpb.KeyRange{}, nil)
+	require.True(t, stillHolds(t, restored(t, free), check))
+	require.False(t, stillHolds(t, taken, check))
+}
+
+func TestACheckOfAnEarlierLevelFailsUnlessItsPageIsEmpty(t *testing.T) {
+	s := storeAt(t, levelWholeChecks-1)
+	fine(t, s, 0, createIndex(decimalIndex("i", false, "/author")))
+	do(t, s, txnOp(putOp("a/1", `{"author":1}`), putOp("a/2", `{"author":1}`)))
+	checks := func() []*trivetpb.Compare {
+		page, _ := view(t, s, 0).Query("i", IndexQuery{Check: true, NoCount: true, Limit: 1})
+		listed, _ := view(t, s, 0).Observe(&trivetpb.KeyRange{End: []byte("a/2")}, &trivetpb.KeyRange{Start: []byte("a/2")})
+		return []*trivetpb.Compare{page.Check, listed}
+	}
+	old := checks()
+	empty, _ := view(t, s, 0).Observe(PrefixRange([]byte("b/")), nil)
+	for _, check := range old {
+		level, _ := LevelOf(opCommand(checkedOp(check)))
+		require.EqualValues(t, MinLevel, level)
+		require.True(t, stillHolds(t, s, check))
+	}
+	apply(t, s, levelEntry(levelWholeChecks))
+	require.True(t, stillHolds(t, s, empty))
+	for i, check := range checks() {
+		level, _ := LevelOf(opCommand(txnOp(checkedOp(check))))
+		require.EqualValues(t, levelWholeChecks, level)
+		require.True(t, stillHolds(t, s, check))
+		require.False(t, stillHolds(t, s, old[i]))
 	}
 }

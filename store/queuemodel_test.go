@@ -35,6 +35,8 @@ type groupedJob struct {
 	turn, joined int
 	// last is set during a last attempt that other jobs wait for.
 	last bool
+	// canceled is set if the job was replaced or deleted by its unique key during its attempt.
+	canceled bool
 }
 
 func itemsOf[T any](s *sortedItems[T]) []T {
@@ -54,7 +56,7 @@ func (q *queue) dump() (all []string) {
 	if btreeOf(&q.groups.byID).Len() > 0 {
 		all = append(all, fmt.Sprint(btreeOf(&q.groups.byID).Values(), btreeGOf(q.groups.lines).Items()))
 	}
-	return append(all, fmt.Sprint(q.groups.blocked.items(), itemsOf(q.unique.unstarted.sorted), itemsOf(q.unique.retrying.sorted), itemsOf(q.unique.running.sorted), q.dead.sorted.items(), q.paused, q.retentionMS))
+	return append(all, fmt.Sprint(q.groups.blocked.items(), itemsOf(q.unique.unstarted.sorted), itemsOf(q.unique.retrying.sorted), itemsOf(q.unique.running.sorted), itemsOf(q.unique.canceled.sorted), q.dead.sorted.items(), q.paused, q.retentionMS))
 }
 
 func groupOp(group, value string, delayMS uint64) *trivetpb.Op {
@@ -82,7 +84,9 @@ func (m *queueModel) unblock() {
 }
 
 func (m *queueModel) release(j *groupedJob) {
-	if j.state = "ready"; j.tries > 1 {
+	if j.canceled {
+		j.state = "gone"
+	} else if j.state = "ready"; j.tries > 1 {
 		j.turn = m.turns
 	}
 }
@@ -148,6 +152,9 @@ func (m *queueModel) deletedByKey(key string, got *trivetpb.JobResult) {
 	for _, j := range waiting {
 		j.state = "gone"
 	}
+	for _, j := range slices.DeleteFunc(m.in("taken"), other) {
+		j.canceled = m.s.Level() >= levelCancel
+	}
 }
 
 func (m *queueModel) receive() {
@@ -204,6 +211,8 @@ func (m *queueModel) nack(j *groupedJob) {
 		j.tries, j.last, text = j.tries-1, false, cmp.Or(text, j.err)
 	}
 	switch j.err = text; {
+	case j.canceled:
+		j.state = "gone"
 	case n.Dead, j.last && n.DelayMs > 0:
 		m.bury(j)
 	case n.DelayMs > 0:
@@ -223,6 +232,7 @@ func (m *queueModel) expire() {
 		case j.state == "taken":
 			j.err = timedOut
 			m.release(j)
+			m.unblock()
 		case j.state == "backoff":
 			j.state, j.turn = "ready", m.turns
 		case j.state == "scheduled":
@@ -380,14 +390,14 @@ func (m *queueModel) requireEqual() {
 			err = string(st.jobChain(stored, partError).Newest().Bytes())
 		}
 		require.Equal(m.t, j.err, err)
-		require.Equal(m.t, j.state == "ready" || j.state == "taken", st.hasPart(stored, partJob), "what released workers see of %+v", j)
+		require.Equal(m.t, j.state == "ready" || j.state == "taken" && !j.canceled, st.hasPart(stored, partJob), "what released workers see of %+v", j)
 	}
 	requireDerivedSound(m.t, st)
 }
 
 func TestJobGroupsAndAttemptsMatchTheQueueModel(t *testing.T) {
 	longtest.Skip(t)
-	for seed := range uint64(6) {
+	for seed := range uint64(8) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, levelGroups)}
 		setQuota(t, m.s, 0) // for its short history
 		for step := range 1000 {
@@ -397,6 +407,9 @@ func TestJobGroupsAndAttemptsMatchTheQueueModel(t *testing.T) {
 				m.control = true
 			}
 			if seed >= 4 && step == 100 {
+				apply(t, m.s, levelEntry(levelChecks))
+			}
+			if seed >= 5 && step == 200 {
 				apply(t, m.s, levelEntry(Level))
 			}
 			m.clock += 1 + m.Uint64N(200)

@@ -42,18 +42,19 @@ const (
 // A new ID consists of the commit revision and a sequence number, so IDs are in commit order.
 func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *trivetpb.Problem {
 	j := job{queue: keyString(op.Queue)}
-	enqueued := &trivetpb.JobResult{}
+	enqueued, unique := &trivetpb.JobResult{}, uniqueName{j.queue, keyString(op.Unique)}
 	result.Result = &trivetpb.Result_Job{Job: enqueued}
 	if op.Replace {
-		if p := a.deleteByUniqueKey(j.queue, keyString(op.Unique), enqueued); p != nil {
+		if p := a.deleteByUniqueKey(j.queue, unique.key, enqueued); p != nil {
 			return p
 		}
 	} else if len(op.Unique) > 0 {
 		if q, ok := btreeOf(&a.queues).Get(j.queue); ok {
-			if j.id = q.unique.unstarted.with(keyString(op.Unique)); j.id != "" {
-				enqueued.Id, enqueued.Merged = []byte(j.id), true
-				return nil
-			}
+			j.id = q.unique.unstarted.with(unique.key)
+		}
+		if j.id = cmp.Or(j.id, a.planned[unique].unwritten); j.id != "" {
+			enqueued.Id, enqueued.Merged = []byte(j.id), true
+			return nil
 		}
 	}
 	for j.id == "" || a.inUse(j) {
@@ -64,6 +65,9 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		a.enqueued++
 	}
 	enqueued.Id = []byte(j.id)
+	if a.planned.withhold(unique, j.id) {
+		return nil
+	}
 	if p := a.setPart(j, partData, owned(op.Value), 0); p != nil {
 		return p
 	}
@@ -189,7 +193,9 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 	}
 	switch op.Action {
 	case trivetpb.JobOp_NACK:
-		return a.nack(j, op)
+		if !a.canceled(j) {
+			return a.nack(j, op)
+		}
 	case trivetpb.JobOp_EXTEND:
 		if l, ok := a.leases.get(taken.Lease()); ok {
 			return a.renewAtCommit(taken.Lease(), l)
@@ -213,17 +219,25 @@ func (a *applier) deleteJob(j job) *trivetpb.Problem {
 	defer a.forgetDeletions(len(a.unsettled.deletions))
 	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= levelQueueControl {
 		for part := partGroup; part < partSettings; part++ {
-			if q.keys[part] > 0 && a.deleteParts(j, part) != nil && a.settings.Level >= levelJobEnds {
-				c := a.jobChain(j, part)
-				a.strayKeys = append(a.strayKeys, change{c, c.Newest()})
+			if q.keys[part] > 0 {
+				a.deleteOrLeaveStray(j, part)
 			}
 		}
 	}
 	return a.deleteParts(j, partData, partJob, partTaken, partTries, partDelayed, partDead)
 }
 
-// deleteStrayKeys deletes the keys that deleteJob could not delete because the same command had written them.
-// The deletions get a revision of their own.
+// deleteOrLeaveStray is like deleteParts, but leaves a key that the command has written to deleteStrayKeys.
+func (a *applier) deleteOrLeaveStray(j job, parts ...jobPart) {
+	for _, part := range parts {
+		if a.deleteParts(j, part) != nil && a.settings.Level >= levelJobEnds {
+			c := a.jobChain(j, part)
+			a.strayKeys = append(a.strayKeys, change{c, c.Newest()})
+		}
+	}
+}
+
+// deleteStrayKeys deletes the keys that deleteOrLeaveStray has left. The deletions get a revision of their own.
 func (a *applier) deleteStrayKeys() {
 	if len(a.strayKeys) == 0 {
 		return
@@ -291,7 +305,7 @@ func (a *applier) retry(j job) *trivetpb.Problem {
 	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= levelGroups {
 		member, _ = btreeOf(&q.groups.byID).Get(j.id)
 	}
-	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked {
+	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked || a.canceled(j) {
 		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")
 	}
 	defer a.forgetDeletions(len(a.unsettled.deletions))

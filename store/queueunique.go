@@ -1,15 +1,18 @@
 package store
 
-import "trivet/internal/trivetpb"
+import (
+	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
+)
 
 // A job with a unique key can be replaced or deleted by that key while it waits: for its first attempt, or for a
-// retry. A job in flight is left to its worker, and a dead letter stays as the record of a failure.
+// retry. A job in flight is canceled instead (queuecancel.go), and a dead letter stays as the record of a failure.
 
 // uniqueJobs indexes a queue's jobs by their unique key, except for dead letters. The zero value is empty.
 type uniqueJobs struct {
 	// unstarted holds the waiting jobs that have no counted attempts. An enqueue with the same key is merged with
-	// such a job. retrying holds the other waiting jobs.
-	unstarted, retrying, running jobsByUniqueKey
+	// such a job. retrying holds the other waiting jobs. The jobs in flight are in running or canceled.
+	unstarted, retrying, running, canceled jobsByUniqueKey
 }
 
 // trackUnique updates q.unique after one of a job's keys has changed. has reports whether the job has a part.
@@ -18,8 +21,11 @@ func (st *state) trackUnique(q *queue, j job, has func(jobPart) bool) {
 	u.unstarted.remove(j.id)
 	u.retrying.remove(j.id)
 	u.running.remove(j.id)
+	u.canceled.remove(j.id)
 	switch key := nameIn(st.jobChain(j, partUnique).Newest()); {
 	case len(key) == 0 || !has(partData) || has(partDead):
+	case queuekey.Canceled(has):
+		u.canceled.add(string(key), j.id)
 	case has(partTaken):
 		u.running.add(string(key), j.id)
 	case st.deliveries(j) > 0:
@@ -29,8 +35,11 @@ func (st *state) trackUnique(q *queue, j job, has func(jobPart) bool) {
 	}
 }
 
-// deleteByUniqueKey deletes the waiting jobs that have a unique key, and records in result what it found.
+// deleteByUniqueKey deletes the waiting jobs that have a unique key, cancels those in flight, and records in
+// result what it found.
 func (a *applier) deleteByUniqueKey(queue, key string, result *trivetpb.JobResult) *trivetpb.Problem {
+	name := uniqueName{queue, key}
+	result.Deleted = a.planned.execute(name)
 	for {
 		q, ok := btreeOf(&a.queues).Get(queue) // a queue ends with its last key
 		if !ok {
@@ -41,15 +50,28 @@ func (a *applier) deleteByUniqueKey(queue, key string, result *trivetpb.JobResul
 			j.id = q.unique.retrying.with(key)
 		}
 		if j.id == "" {
-			result.Running = q.unique.running.with(key) != ""
-			return nil
+			result.Running = q.unique.running.with(key) != "" || q.unique.canceled.with(key) != ""
+			return a.cancelRunning(q, name)
 		}
 		if !a.budget.walk(keyWork) {
 			return a.budget.checkExhausted()
 		}
-		if p := a.deleteJob(j); p != nil {
+		if p := a.deleteWaiting(j); p != nil {
 			return p
 		}
 		result.Deleted = true
 	}
+}
+
+// deleteWaiting is deleteJob for a job that is not in flight, and that an earlier operation of the transaction may
+// have nacked or retried.
+func (a *applier) deleteWaiting(j job) *trivetpb.Problem {
+	if a.settings.Level < levelCancel {
+		return a.deleteJob(j)
+	}
+	defer a.forgetDeletions(len(a.unsettled.deletions))
+	a.deleteOrLeaveStray(j, partGroup, partError, partUnique)
+	p := a.deleteParts(j, partData)
+	a.deleteOrLeaveStray(j, partJob, partTries, partDelayed)
+	return p
 }

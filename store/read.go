@@ -13,6 +13,8 @@ type reading struct {
 	tombstones *keySet
 	// indexes reflect the newest revision, whichever is read.
 	indexes []*index
+	// level is the state's feature level.
+	level uint64
 	// table is nil except while a command is applied. A View cannot use it, because it is not copy-on-write.
 	table *keyindex.Table
 	// writer is the state that the current command modifies, or nil for a read outside a command.

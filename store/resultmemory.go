@@ -74,6 +74,6 @@ func (s *Store) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
 	if s.Loading() {
 		return maxResultItems
 	}
-	r := reading{tree: s.state.tree, tombstones: &s.state.tombstones, revision: s.state.revision}
+	r := reading{tree: s.state.tree, tombstones: &s.state.tombstones, revision: s.state.revision, level: s.state.settings.Level}
 	return r.keysIn(keys, past)
 }

@@ -18,7 +18,12 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 	if p := a.budget.checkExhausted(); p != nil {
 		return p
 	}
-	return a.branch(op, &path, result)
+	if a.settings.Level >= levelCancel {
+		a.planned.plan(op, path)
+	}
+	p := a.branch(op, &path, result)
+	a.planned = nil
+	return p
 }
 
 // branch executes the branch that the next element of path selects.

@@ -117,6 +117,7 @@ func (st *state) view(revision uint64, tracker *readTracker) (*View, error) {
 		retired: st.retired,
 		tree:    st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision,
 		tracker: tracker, lastReads: st.lastReads.frozen,
+		level: st.settings.Level,
 		state: st,
 		stats: st.statsWithoutHash(),
 		sum:   st.totals.sum,

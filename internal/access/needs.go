@@ -119,6 +119,9 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 			} else {
 				p = t.One(Keys, cmp.GetKey(), Read)
 			}
+			if next := cmp.GetUnchanged().GetNextKeys(); p == nil && next != nil {
+				p = t.Range(next, Read)
+			}
 			if p != nil {
 				return p.Locate("if", i, cmp.GetKey())
 			}

@@ -154,7 +154,7 @@ func (a *auditedCommand) job(op string, queue, id []byte) {
 
 // deletionByKey records the deletion of the jobs with a unique key, unless there were none.
 func (a *auditedCommand) deletionByKey(queue, unique []byte, r *trivetpb.JobResult) {
-	if r.GetDeleted() || a.unknown() {
+	if r.GetDeleted() || r.GetRunning() || a.unknown() {
 		a.inQueue("delete", queue, slog.String("unique", string(unique)))
 	}
 }

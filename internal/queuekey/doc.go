@@ -3,7 +3,7 @@
 // A queue consists of ordinary keys, which trivet load also writes directly:
 //
 //	queues/NAME/data/ID     the payload
-//	queues/NAME/jobs/ID     the job is ready or in flight
+//	queues/NAME/jobs/ID     the job is ready or in flight; a job in flight without it is canceled
 //	queues/NAME/taken/ID    the receipt; its TTL is the visibility timeout
 //	queues/NAME/tries/ID    the number of deliveries
 //	queues/NAME/delayed/ID  replaces jobs/ID until its TTL expires

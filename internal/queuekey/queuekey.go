@@ -97,6 +97,9 @@ func HoldsGroup(has func(Part) bool) bool {
 	return has(Job) || has(Taken) || has(Delayed) && has(Tries)
 }
 
+// Canceled reports whether a job with these parts is in flight, and is to be deleted when its attempt ends.
+func Canceled(has func(Part) bool) bool { return !has(Job) && has(Taken) && has(Data) }
+
 // DeletedReceipt is prepended to the receipt of a grouped job that was deleted in flight. Such a job has only
 // taken/ID and group/ID, and holds its group until its worker, which may still run it, responds or times out.
 // A payload that is written meanwhile is deleted at that moment, unless the job has another state.

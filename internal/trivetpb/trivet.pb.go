@@ -2509,10 +2509,14 @@ func (x *Compare) GetUnchanged() *Observation {
 type Observation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Count uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
-	// digest is a sum over the keys and their mod_revision.
+	// digest is a sum over the keys and their mod_revision. From level 13, it also covers their values.
 	Digest uint64 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// entries restricts the observation to a part of an index, whose prefix is the range.
-	Entries       *EntryRange `protobuf:"bytes,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	Entries *EntryRange `protobuf:"bytes,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	// next_keys and next_entries are the rest of a listing or a query whose page had a next page. The observation holds
+	// only while they are not empty. next_entries has only bounds, and shares its other fields with entries. From level 13.
+	NextKeys      *KeyRange   `protobuf:"bytes,60,opt,name=next_keys,json=nextKeys,proto3" json:"next_keys,omitempty"`
+	NextEntries   *EntryRange `protobuf:"bytes,61,opt,name=next_entries,json=nextEntries,proto3" json:"next_entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2564,6 +2568,20 @@ func (x *Observation) GetDigest() uint64 {
 func (x *Observation) GetEntries() *EntryRange {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *Observation) GetNextKeys() *KeyRange {
+	if x != nil {
+		return x.NextKeys
+	}
+	return nil
+}
+
+func (x *Observation) GetNextEntries() *EntryRange {
+	if x != nil {
+		return x.NextEntries
 	}
 	return nil
 }
@@ -12946,11 +12964,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\aGREATER\x10\x04\x12\x14\n" +
 	"\x10GREATER_OR_EQUAL\x10\x05\x12\v\n" +
 	"\aIS_NULL\x10\x06\x12\x0f\n" +
-	"\vIS_NOT_NULL\x10\a\"l\n" +
+	"\vIS_NOT_NULL\x10\a\"\xd8\x01\n" +
 	"\vObservation\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12/\n" +
-	"\aentries\x18\x03 \x01(\v2\x15.trivet.v1.EntryRangeR\aentries\"\xd6\x01\n" +
+	"\aentries\x18\x03 \x01(\v2\x15.trivet.v1.EntryRangeR\aentries\x120\n" +
+	"\tnext_keys\x18< \x01(\v2\x13.trivet.v1.KeyRangeR\bnextKeys\x128\n" +
+	"\fnext_entries\x18= \x01(\v2\x15.trivet.v1.EntryRangeR\vnextEntries\"\xd6\x01\n" +
 	"\n" +
 	"EntryRange\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\tR\x05index\x12\x1e\n" +
@@ -14078,169 +14098,171 @@ var file_trivet_proto_depIdxs = []int32{
 	5,   // 25: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
 	30,  // 26: trivet.v1.Compare.unchanged:type_name -> trivet.v1.Observation
 	31,  // 27: trivet.v1.Observation.entries:type_name -> trivet.v1.EntryRange
-	0,   // 28: trivet.v1.Problem.code:type_name -> trivet.v1.Code
-	33,  // 29: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
-	0,   // 30: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
-	32,  // 31: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
-	35,  // 32: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
-	36,  // 33: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
-	37,  // 34: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
-	38,  // 35: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
-	39,  // 36: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
-	46,  // 37: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
-	47,  // 38: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
-	48,  // 39: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
-	49,  // 40: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
-	50,  // 41: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
-	51,  // 42: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
-	40,  // 43: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
-	41,  // 44: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
-	42,  // 45: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
-	43,  // 46: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
-	45,  // 47: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
-	58,  // 48: trivet.v1.Result.page:type_name -> trivet.v1.RangePage
-	13,  // 49: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
-	13,  // 50: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
-	13,  // 51: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
-	13,  // 52: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
-	13,  // 53: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
-	44,  // 54: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
-	34,  // 55: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
-	33,  // 56: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
-	78,  // 57: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
-	53,  // 58: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
-	15,  // 59: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
-	61,  // 60: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
-	54,  // 61: trivet.v1.BatchOp.query:type_name -> trivet.v1.Query
-	34,  // 62: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
-	6,   // 63: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
-	57,  // 64: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
-	13,  // 65: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
-	32,  // 66: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
-	13,  // 67: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
-	13,  // 68: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
-	13,  // 69: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
-	60,  // 70: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
-	15,  // 71: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	94,  // 72: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
-	62,  // 73: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
-	63,  // 74: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
-	64,  // 75: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
-	65,  // 76: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
-	66,  // 77: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
-	67,  // 78: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
-	68,  // 79: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
-	69,  // 80: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
-	70,  // 81: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
-	71,  // 82: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	90,  // 83: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	91,  // 84: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	92,  // 85: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	93,  // 86: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
-	72,  // 87: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
-	73,  // 88: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
-	74,  // 89: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
-	75,  // 90: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
-	76,  // 91: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
-	77,  // 92: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
-	80,  // 93: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
-	81,  // 94: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
-	82,  // 95: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	84,  // 96: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	85,  // 97: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	86,  // 98: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
-	88,  // 99: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	89,  // 100: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
-	83,  // 101: trivet.v1.Command.read_report:type_name -> trivet.v1.ReadReport
-	61,  // 102: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	79,  // 103: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 104: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 105: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	78,  // 106: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	87,  // 107: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 108: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	95,  // 109: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	96,  // 110: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	101, // 111: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	102, // 112: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	103, // 113: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	113, // 114: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	104, // 115: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	106, // 116: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	108, // 117: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	109, // 118: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	110, // 119: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	111, // 120: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	112, // 121: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	78,  // 122: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	105, // 123: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	100, // 124: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	99,  // 125: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
-	95,  // 126: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	86,  // 127: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 128: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 129: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	33,  // 130: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	107, // 131: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	33,  // 132: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	34,  // 133: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	72,  // 134: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	117, // 135: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	117, // 136: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	115, // 137: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
-	117, // 138: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
-	11,  // 139: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	148, // 140: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	117, // 141: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	117, // 142: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	117, // 143: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
-	117, // 144: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
-	149, // 145: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	117, // 146: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	117, // 147: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	115, // 148: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
-	119, // 149: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
-	117, // 150: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
-	117, // 151: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
-	121, // 152: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	125, // 153: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	127, // 154: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	129, // 155: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	131, // 156: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	135, // 157: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	133, // 158: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	143, // 159: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	145, // 160: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	141, // 161: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	138, // 162: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	126, // 163: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	128, // 164: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	130, // 165: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	132, // 166: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	137, // 167: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	134, // 168: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	144, // 169: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	146, // 170: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	142, // 171: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	140, // 172: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	34,  // 173: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	32,  // 174: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	32,  // 175: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	115, // 176: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
-	136, // 177: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	117, // 178: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	97,  // 179: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	139, // 180: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	139, // 181: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 182: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	32,  // 183: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	147, // 184: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	117, // 185: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	186, // [186:186] is the sub-list for method output_type
-	186, // [186:186] is the sub-list for method input_type
-	186, // [186:186] is the sub-list for extension type_name
-	186, // [186:186] is the sub-list for extension extendee
-	0,   // [0:186] is the sub-list for field type_name
+	14,  // 28: trivet.v1.Observation.next_keys:type_name -> trivet.v1.KeyRange
+	31,  // 29: trivet.v1.Observation.next_entries:type_name -> trivet.v1.EntryRange
+	0,   // 30: trivet.v1.Problem.code:type_name -> trivet.v1.Code
+	33,  // 31: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
+	0,   // 32: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
+	32,  // 33: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
+	35,  // 34: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
+	36,  // 35: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
+	37,  // 36: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
+	38,  // 37: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
+	39,  // 38: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
+	46,  // 39: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
+	47,  // 40: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
+	48,  // 41: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
+	49,  // 42: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
+	50,  // 43: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
+	51,  // 44: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
+	40,  // 45: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
+	41,  // 46: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
+	42,  // 47: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
+	43,  // 48: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
+	45,  // 49: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
+	58,  // 50: trivet.v1.Result.page:type_name -> trivet.v1.RangePage
+	13,  // 51: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
+	13,  // 52: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
+	13,  // 53: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
+	13,  // 54: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
+	13,  // 55: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
+	44,  // 56: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
+	34,  // 57: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
+	33,  // 58: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
+	78,  // 59: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
+	53,  // 60: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
+	15,  // 61: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
+	61,  // 62: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
+	54,  // 63: trivet.v1.BatchOp.query:type_name -> trivet.v1.Query
+	34,  // 64: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
+	6,   // 65: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
+	57,  // 66: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
+	13,  // 67: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
+	32,  // 68: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
+	13,  // 69: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
+	13,  // 70: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
+	13,  // 71: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
+	60,  // 72: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
+	15,  // 73: trivet.v1.Command.op:type_name -> trivet.v1.Op
+	94,  // 74: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	62,  // 75: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
+	63,  // 76: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
+	64,  // 77: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
+	65,  // 78: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
+	66,  // 79: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
+	67,  // 80: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
+	68,  // 81: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
+	69,  // 82: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
+	70,  // 83: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
+	71,  // 84: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
+	90,  // 85: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	91,  // 86: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	92,  // 87: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	93,  // 88: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	72,  // 89: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
+	73,  // 90: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
+	74,  // 91: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
+	75,  // 92: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
+	76,  // 93: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
+	77,  // 94: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
+	80,  // 95: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
+	81,  // 96: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
+	82,  // 97: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
+	84,  // 98: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	85,  // 99: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	86,  // 100: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	88,  // 101: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	89,  // 102: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	83,  // 103: trivet.v1.Command.read_report:type_name -> trivet.v1.ReadReport
+	61,  // 104: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	79,  // 105: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 106: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 107: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	78,  // 108: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	87,  // 109: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 110: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	95,  // 111: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	96,  // 112: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	101, // 113: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	102, // 114: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	103, // 115: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	113, // 116: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	104, // 117: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	106, // 118: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	108, // 119: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	109, // 120: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	110, // 121: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	111, // 122: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	112, // 123: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	78,  // 124: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	105, // 125: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	100, // 126: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	99,  // 127: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
+	95,  // 128: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	86,  // 129: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 130: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 131: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	33,  // 132: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	107, // 133: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	33,  // 134: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	34,  // 135: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	72,  // 136: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	117, // 137: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	117, // 138: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	115, // 139: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
+	117, // 140: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
+	11,  // 141: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	148, // 142: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	117, // 143: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	117, // 144: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	117, // 145: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
+	117, // 146: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
+	149, // 147: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	117, // 148: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	117, // 149: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	115, // 150: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	119, // 151: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
+	117, // 152: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
+	117, // 153: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
+	121, // 154: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	125, // 155: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	127, // 156: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	129, // 157: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	131, // 158: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	135, // 159: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	133, // 160: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	143, // 161: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	145, // 162: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	141, // 163: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	138, // 164: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	126, // 165: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	128, // 166: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	130, // 167: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	132, // 168: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	137, // 169: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	134, // 170: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	144, // 171: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	146, // 172: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	142, // 173: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	140, // 174: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	34,  // 175: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	32,  // 176: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	32,  // 177: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	115, // 178: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	136, // 179: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	117, // 180: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	97,  // 181: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	139, // 182: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	139, // 183: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 184: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	32,  // 185: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	147, // 186: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	117, // 187: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	188, // [188:188] is the sub-list for method output_type
+	188, // [188:188] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }

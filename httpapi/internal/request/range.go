@@ -238,12 +238,14 @@ func (rq *Range) CheckOf(v *store.View, next []byte) *trivetpb.Compare {
 		return nil
 	}
 	covered := rq.from
-	if next != nil && rq.reverse {
-		covered = &trivetpb.KeyRange{Start: next, End: covered.End}
-	} else if next != nil {
-		covered = &trivetpb.KeyRange{Start: covered.Start, End: next}
+	var rest *trivetpb.KeyRange
+	if next != nil {
+		covered, rest = &trivetpb.KeyRange{Start: rq.from.Start, End: next}, &trivetpb.KeyRange{Start: next, End: rq.from.End}
+		if rq.reverse {
+			covered, rest = rest, covered
+		}
 	}
-	check, _ := v.Observe(covered) // TooLargeToCheck has passed
+	check, _ := v.Observe(covered, rest) // TooLargeToCheck has passed
 	return check
 }
 

@@ -111,7 +111,7 @@ export interface EnqueueOptions extends IdempotentOptions {
   runAt?: Date;
   group?: string;
   unique?: string;
-  /** Replaces the job with this `unique` key that has not started, instead of merging with it. */
+  /** Replaces the job with this `unique` key, instead of merging with it. If that job is running, it is not retried. */
   replace?: boolean;
 }
 export interface RequestOptions extends WriteOptions {

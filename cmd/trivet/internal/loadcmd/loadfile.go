@@ -77,6 +77,8 @@ type fileLoad struct {
 	unterminated bool
 	// hasJobs is set once a key under --prefix belongs to a job and is not its payload, even if it is left out.
 	hasJobs bool
+	// omittedReceipts lists the keys taken/ID that are left out. A key may be listed once for each pass.
+	omittedReceipts []string
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool
 	// streamFailed is set once a stream of TTLs has failed, so that later groups do not wait for one.
@@ -252,6 +254,7 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			return bad(r.Line, errZeroTTL)
 		case l.leavesOutLeased(r.Pair):
 			l.count.withLease++
+			l.noteOmitted(r.Key)
 			if _, part, _, ok := parseJobKey(r.Key); ok && (part == queuekey.Delayed || part == queuekey.Dead) {
 				warn(r.Line, "a delayed or dead job loses its state, because the file has no expiry times: copy queues with trivet restore --prefix")
 			}
@@ -260,6 +263,7 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			}
 		case r.Expired && (r.ExpiresAt.IsZero() || !isTimer(r.Key)):
 			l.count.expired.add(r.Line)
+			l.noteOmitted(r.Key)
 		default:
 			if err := l.checkSize(r.Pair); err != nil {
 				return bad(r.Line, err)

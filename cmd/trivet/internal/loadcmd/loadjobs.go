@@ -32,7 +32,7 @@ import (
 //      blocked jobs were written.
 //
 // If the cluster already has jobs of a group, the job that held that group in the input waits for its turn too, and
-// loses any retry delay or receipt.
+// loses any retry delay or receipt. A canceled job keeps its receipt, because it is deleted when that expires.
 //
 // A load that is interrupted at any point can therefore be repeated.
 
@@ -160,6 +160,7 @@ func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
 // the transactions in flight still complete, so that they are counted.
 func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
 	l.dropRejectedJobs(queues)
+	l.endCanceledJobs(queues)
 	if err := l.advancePastJobs(ctx, queues); err != nil {
 		return err
 	}
@@ -174,6 +175,25 @@ func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
 		})
 	}
 	return cmp.Or(writers.Wait(), ctx.Err())
+}
+
+// noteOmitted records a key that is left out of the load, if it is the receipt of a job.
+func (l *fileLoad) noteOmitted(key []byte) {
+	if _, part, _, ok := parseJobKey(key); ok && part == queuekey.Taken {
+		l.omittedReceipts = append(l.omittedReceipts, string(key))
+	}
+}
+
+// endCanceledJobs gives each canceled job whose receipt was left out one that expires at once, which deletes the job.
+// Without a receipt, it would pass for a job that waits for its group, or that has lost its state.
+func (l *fileLoad) endCanceledJobs(queues heldQueues) {
+	for _, key := range l.omittedReceipts {
+		queue, _, id, _ := parseJobKey(key)
+		if j := queues[queue][id]; j != nil && !queuekey.HasState(j.inInput.has) {
+			j.keys = append(j.keys, heldKey{kvfile.Pair{Key: []byte(key), TTL: time.Second}, queuekey.Taken})
+			j.inInput.add(queuekey.Taken)
+		}
+	}
 }
 
 func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {
@@ -192,7 +212,8 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	)
 	for j := range inDeliveryOrder(jobs) {
 		group := j.group()
-		blocked := j.holdsGroup() && begun[group] // another job may hold the group, so this one is loaded without its state
+		// Another job may hold the group, so this one is loaded without its state.
+		blocked := j.holdsGroup() && begun[group] && !queuekey.Canceled(j.inInput.has)
 		if group != "" && (blocked || !queuekey.HasState(j.inInput.has)) {
 			waiting[group] = true
 		}

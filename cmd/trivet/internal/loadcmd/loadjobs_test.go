@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -406,6 +407,42 @@ func TestLoadedJobWaitsForTheInFlightJobOfItsGroup(t *testing.T) {
 		next, _ := s.receive("mail", longTimer)
 		require.Equal(t, old, next.ID)
 	})
+}
+
+func TestALoadedCanceledJobStartsNoAttempt(t *testing.T) {
+	for _, variant := range []string{"idle group", "busy group", "no expiry times"} {
+		synctest.Test(t, func(t *testing.T) {
+			from, to, ctx := newSimSite(t), newSimSite(t), t.Context()
+			enqueue := func(s simSite, opts ...client.EnqueueOption) string {
+				id, err := s.Queue("q").Enqueue(ctx, nil, append(opts, client.Group("g"))...)
+				require.NoError(t, err)
+				return id
+			}
+			var want, got []string
+			if variant == "busy group" {
+				want = append(want, enqueue(to))
+				_, err := from.AdvanceRevision(ctx, 100) // so that the IDs differ
+				require.NoError(t, err)
+			}
+			enqueue(from, client.Unique("u"))
+			_, ok := from.receive("q", shortTimer)
+			require.True(t, ok)
+			want = append(want, enqueue(from, client.Unique("u"), client.Replace()))
+			file := from.export()
+			if variant == "no expiry times" {
+				file = regexp.MustCompile(`,"(ttl|expires_at)":"[^"]*"`).ReplaceAll(file, []byte(`,"lease":1`))
+			}
+			l := &fileLoad{c: to.Client, skipLeased: true, held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")}}
+			require.NoError(t, l.run(ctx, bytes.NewReader(file), 0))
+			time.Sleep(outage) // virtual
+			for job, ok := to.receive("q", longTimer); ok; job, ok = to.receive("q", longTimer) {
+				got = append(got, job.ID)
+				require.NoError(t, to.Queue("q").Ack(ctx, job.ID, job.Receipt))
+			}
+			require.Equal(t, want, got, variant)
+			require.Empty(t, to.state(), variant)
+		})
+	}
 }
 
 func TestLoadHandlesJobsWithMissingKeysOrExpiryTimes(t *testing.T) {

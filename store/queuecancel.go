@@ -1,0 +1,95 @@
+package store
+
+import (
+	"trivet/internal/queuekey"
+	"trivet/internal/trivetpb"
+)
+
+// From levelCancel, the replacement or deletion of a unique key also cancels the jobs in flight that have it. A
+// canceled job may finish its attempt, and is deleted when that attempt ends in any way.
+//
+// Canceling deletes jobs/ID, which is what returns a job to its queue. The mark therefore needs no space in a full
+// store, and travels with the keys through snapshots and exports. Once taken/ID is gone too, the job has no state,
+// and settleDeletion deletes it.
+
+// canceled reports whether a job is in flight, and must not start another attempt.
+func (st *state) canceled(j job) bool {
+	return st.settings.Level >= levelCancel && queuekey.Canceled(func(part jobPart) bool { return st.hasPart(j, part) })
+}
+
+// cancelRunning cancels the jobs in flight that have a unique key.
+func (a *applier) cancelRunning(q *queue, name uniqueName) *trivetpb.Problem {
+	for a.settings.Level >= levelCancel {
+		j := job{name.queue, q.unique.running.with(name.key)}
+		if j.id == "" {
+			break
+		}
+		if !a.budget.walk(keyWork) {
+			return a.budget.checkExhausted()
+		}
+		if p := a.deleteParts(j, partJob, partDelayed); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+// uniqueName is a unique key of a queue.
+type uniqueName struct{ queue, key string }
+
+// deletedUniqueKey returns the unique key whose jobs an operation replaces or deletes. ok is false if there is none.
+func deletedUniqueKey(op *trivetpb.Op) (name uniqueName, ok bool) {
+	if e := op.GetEnqueue(); e.GetReplace() {
+		return uniqueName{keyString(e.Queue), keyString(e.Unique)}, true
+	}
+	return uniqueName{keyString(op.GetJob().GetQueue()), keyString(op.GetJob().GetUnique())}, len(op.GetJob().GetUnique()) > 0
+}
+
+// plannedDeletions holds the unique keys that the current transaction replaces or deletes. A key changes only once
+// in a revision, so a job that the transaction would first enqueue and then delete is never written. The results
+// are the same as if it had been. The map is nil outside a transaction, and below levelCancel.
+type plannedDeletions map[uniqueName]plannedDeletion
+
+type plannedDeletion struct {
+	// left counts the deletions that are still to come.
+	left int
+	// unwritten is the ID of the job that the next of them deletes, or "".
+	unwritten string
+}
+
+// plan adds the deletions of the branches that path selects, and returns the rest of the path.
+func (d *plannedDeletions) plan(txn *trivetpb.TxnOp, path []bool) []bool {
+	ops := txn.Else
+	if next(&path) {
+		ops = txn.Then
+	}
+	for _, op := range ops {
+		if inner := op.GetTxn(); inner != nil {
+			path = d.plan(inner, path)
+		} else if name, ok := deletedUniqueKey(op); ok {
+			if *d == nil {
+				*d = plannedDeletions{}
+			}
+			(*d)[name] = plannedDeletion{left: (*d)[name].left + 1}
+		}
+	}
+	return path
+}
+
+// withhold reports whether a later operation deletes a new job, and if so, records the job.
+func (d plannedDeletions) withhold(name uniqueName, id string) bool {
+	left := d[name].left
+	if left > 0 {
+		d[name] = plannedDeletion{left, id}
+	}
+	return left > 0
+}
+
+// execute records that a deletion is running, and reports whether it deletes a withheld job.
+func (d plannedDeletions) execute(name uniqueName) bool {
+	planned, ok := d[name]
+	if ok {
+		d[name] = plannedDeletion{left: planned.left - 1}
+	}
+	return planned.unwritten != ""
+}
