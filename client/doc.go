@@ -27,7 +27,7 @@
 //   - Index a field: [Client.CreateIndex].
 //   - Search an index: [View.Query].
 //   - Show a numbered page and a total: [View.QueryPage], with Query.Offset and Query.Count.
-//   - Expire a key after a period: [WithTTL], which [Client.Touch] restarts.
+//   - Expire a key after a period: [WithTTL], which [Client.Touch] restarts. A heartbeat also needs [TTLPauses].
 //   - Expire a key at a given time: [WithExpiresAt].
 //   - Add a job: [Queue.Enqueue].
 //   - Process jobs: [Queue.Work].

@@ -21,7 +21,7 @@ const (
 
 	getKey                                                       = 1
 	putKey, putValue, putLease, putPrev, putPrecondition, putTTL = 1, 2, 3, 4, 5, 6
-	putKeepLease, putExpiresAt, putEvictable                     = 8, 9, 10
+	putKeepLease, putExpiresAt, putEvictable, putTTLPauses       = 8, 9, 10, 11
 	preconditionKind, preconditionRevision                       = 1, 2
 )
 
@@ -51,7 +51,7 @@ func appendGet(b []byte, key string) []byte {
 
 // appendPut appends BatchOp.op for a put.
 func appendPut(b []byte, key string, value []byte, p *params) []byte {
-	const longestOptions = 43
+	const longestOptions = 45
 	var options []byte
 	if p != &noParams {
 		options = protoout.Bool(protoout.Uint(make([]byte, 0, longestOptions), putLease, p.lease), putPrev, p.prev)
@@ -61,6 +61,7 @@ func appendPut(b []byte, key string, value []byte, p *params) []byte {
 		}
 		options = protoout.Bool(protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds())), putKeepLease, p.keepLease)
 		options = protoout.Bool(protoout.Uint(options, putExpiresAt, p.expiresAtMS), putEvictable, p.evictable)
+		options = protoout.Bool(options, putTTLPauses, p.ttlPauses)
 	}
 	b = appendOpHead(b, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
 	return append(protoout.Content(protoout.Content(b, putKey, key), putValue, value), options...)
@@ -146,7 +147,7 @@ func (op *Op) proto() *trivetpb.Op {
 		p := op.params
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
 			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()), KeepLease: p.keepLease,
-			ExpiresAtMs: p.expiresAtMS, Evictable: p.evictable,
+			ExpiresAtMs: p.expiresAtMS, Evictable: p.evictable, TtlPauses: p.ttlPauses,
 		}}}
 	case opGet:
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}

@@ -165,7 +165,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 	if e := a.checkKey(); e != nil {
 		return PutResult{}, e
 	}
-	if p.hasLease || p.hasTTL || p.hasExpiresAt || len(p.guards) > 0 || p.condition.kind == contradictory {
+	if p.hasLease || p.hasTTL || p.ttlPauses || p.hasExpiresAt || len(p.guards) > 0 || p.condition.kind == contradictory {
 		if e := firstOf(p.checkLease(a.name()), p.checkGuards(a.name())); e != nil {
 			return PutResult{}, e
 		}

@@ -26,6 +26,8 @@ type LeaseInfo struct {
 	Remaining time.Duration
 	// ExpiresAt is set if the lease ends at a fixed time, and cannot be renewed. See [WithExpiresAt].
 	ExpiresAt time.Time
+	// Deadline is set for a key's TTL that runs in real time. It ends by then, unless it is restarted.
+	Deadline time.Time
 	// KeyCount is the number of attached keys.
 	KeyCount uint64
 	// Lock is the name of the lock held with this lease, if any.
@@ -207,6 +209,6 @@ func isLease(j *apijson.Lease) bool { return j.ID != 0 && j.TTL > 0 }
 func leaseInfoOf(j apijson.LeaseInfo) LeaseInfo {
 	return LeaseInfo{
 		ID: j.ID, TTL: time.Duration(j.TTL), Remaining: time.Duration(apijson.Value(j.Remaining)), ExpiresAt: j.ExpiresAt,
-		KeyCount: j.KeyCount, Lock: apijson.Join(j.Lock, j.Lock64), Pool: j.Pool,
+		Deadline: j.Deadline, KeyCount: j.KeyCount, Lock: apijson.Join(j.Lock, j.Lock64), Pool: j.Pool,
 	}
 }

@@ -23,7 +23,7 @@ type (
 	// a Txn that only reads, a Freshness.
 	TxnOption interface{ toTxn(*params) }
 	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithExpiresAt,
-	// KeepLease, Evictable, WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
+	// WithTTLUntil, TTLPauses, KeepLease, Evictable, WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
 	PutOption interface{ toPut(*params) }
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
@@ -37,7 +37,8 @@ type (
 	// LockOption is an option for Lock, TryLock and Election.Campaign: WithTTL, WithWait, WithOwner or
 	// LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, KeepLease, Evictable or WithPrev.
+	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, WithTTLUntil, TTLPauses, KeepLease,
+	// Evictable or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
 	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
@@ -252,13 +253,26 @@ func WithLease(id uint64) LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.lease, p.hasLease = id, true }}
 }
 
-// WithExpiresAt deletes the key at t unless it is overwritten. Unlike a TTL, this deadline is not postponed by
+// WithExpiresAt deletes the key at t unless it is overwritten. This deadline is not postponed by
 // outages or restores: no linearizable read or condition sees the key once the clocks of a majority of voters
 // have reached it. A time in the past expires the key at once; the zero time is an error. It replaces an
 // earlier WithLease, WithTTL or KeepLease.
 func WithExpiresAt(t time.Time) LeaseOption {
 	ms, _ := units.DeadlineMS(t) // an invalid time yields 0, which checkLease rejects
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.expiresAtMS, p.hasExpiresAt = ms, true }}
+}
+
+// WithTTLUntil is [WithTTL] for a TTL that has already begun, such as that of a copied key. The key expires at t
+// at the latest, unless a touch restarts its full TTL first. It needs feature level 13.
+func WithTTLUntil(ttl time.Duration, t time.Time) LeaseOption {
+	return LeaseOption{func(p *params) { WithExpiresAt(t).set(p); p.ttl, p.hasTTL = roundTTL(ttl), true }}
+}
+
+// TTLPauses makes the TTL of [WithTTL] stop during an outage and in a backup, as a lease does. Use it for a key that
+// must not expire while its writer cannot reach the cluster, such as a heartbeat. Touches and [KeepLease] keep the
+// kind of a TTL.
+func TTLPauses() LeaseOption {
+	return LeaseOption{func(p *params) { p.ttlPauses = true }}
 }
 
 func (p *params) forgetExpiry() {
@@ -282,7 +296,7 @@ func Evictable() LeaseOption {
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
 // it is overwritten. The TTL must be between a millisecond and ten years. It is rounded up to whole
-// milliseconds, and to at least one second.
+// milliseconds, and to at least one second. It runs in real time, unless the put has [TTLPauses].
 //
 // For Lock, it sets how long the lock remains held after its last renewal, 10 seconds by default.
 func WithTTL(ttl time.Duration) TTLOption {
@@ -371,6 +385,7 @@ type params struct {
 	nack       nack
 
 	hasLease, hasTTL bool
+	ttlPauses        bool
 	keepLease        bool
 	evictable        bool
 	hasExpiresAt     bool

@@ -26,7 +26,8 @@ type Once struct {
 	// Request describes the request, for example by its user, method, URL and body. It must be the same in
 	// every retry. Only its hash is stored.
 	Request string
-	// TTL is how long the record is kept, and so how long the request may be retried. The default is 10 minutes.
+	// TTL is how long the record is kept, and so how long the request may be retried. It pauses during an
+	// outage. The default is 10 minutes.
 	TTL time.Duration
 }
 
@@ -96,7 +97,7 @@ func (u *onceUpdate[T]) attempt(tx *Tx, f func(tx *Tx) (T, error)) error {
 		return err
 	}
 	record, _ := json.Marshal(onceRecord{u.request, result}) // both fields are valid
-	return tx.Put(u.key, record, WithTTL(u.ttl))
+	return tx.Put(u.key, record, WithTTL(u.ttl), TTLPauses())
 }
 
 // call calls f, sets the result as a retry would see it, and returns its JSON.

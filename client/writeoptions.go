@@ -104,14 +104,19 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 	if e := p.checkLease(op); e != nil {
 		return e
 	}
-	switch {
-	case p.hasLease:
+	if p.hasLease {
 		q.add("lease", leaseText(p.lease))
-	case p.hasTTL:
+	}
+	if p.hasTTL {
 		q.add("ttl", p.ttl.String())
-	case p.hasExpiresAt:
+	}
+	if p.ttlPauses {
+		q.add("ttl_pauses", "true")
+	}
+	if p.hasExpiresAt {
 		q.add("expires_at", units.FormatDeadline(p.expiresAtMS))
-	case p.keepLease:
+	}
+	if p.keepLease {
 		q.add("keep_lease", "true")
 	}
 	if p.evictable {
@@ -127,6 +132,8 @@ func (p *params) checkLease(op string) *Error {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "lease ID must not be 0")
 	case p.hasExpiresAt && p.expiresAtMS == 0:
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "the expiry time is unset, or not between the years 1970 and 9999")
+	case p.ttlPauses && (!p.hasTTL || p.hasExpiresAt):
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "TTLPauses needs WithTTL")
 	case p.hasTTL:
 		return checkTTL(op, p.ttl)
 	}

@@ -23,7 +23,7 @@ class Once:
     request: str | bytes | None = None
     """Describes the request, such as its method, path and body. Another request with the same key is refused."""
     ttl: Duration | None = None
-    """How long the record is kept. The default is 10 minutes."""
+    """How long the record is kept, not counting outages. The default is 10 minutes."""
 
 
 class Record:

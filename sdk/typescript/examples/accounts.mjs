@@ -41,7 +41,7 @@ async function deposit(key, owner, amount, record) {
       ],
       then: [
         { op: 'put', key, json: balance },
-        { op: 'put', key: record, json: [amount, balance], ttl: '10m' },
+        { op: 'put', key: record, json: [amount, balance], ttl: '10m', ttl_pauses: true },
       ],
       else: [{ op: 'get', key: record }],
     },

@@ -102,8 +102,8 @@ export class Trivet {
    */
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
-    const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined, evictable: options.evictable || undefined };
-    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query, encoded: encodeValue(value), ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision') });
+    const query = { ttl: duration(options.ttl), ttl_pauses: options.ttlPauses || undefined, expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined, evictable: options.evictable || undefined };
+    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query, encoded: encodeValue(value), ...forWrite(options, 'ttl', 'ttlPauses', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision') });
   }
 
   /**

@@ -66,6 +66,8 @@ export interface ConditionOptions extends IdempotentOptions {
 }
 export interface PutOptions extends ConditionOptions {
   ttl?: Duration;
+  /** Stops the TTL during an outage and in a backup, as a heartbeat needs. Otherwise it runs in real time. */
+  ttlPauses?: boolean;
   expiresAt?: Date;
   keepTtl?: boolean;
   /** Makes the key a cache entry, which the cluster deletes when it needs the space. */
@@ -74,6 +76,8 @@ export interface PutOptions extends ConditionOptions {
 export interface UpdateOptions extends WriteOptions {
   /** Applies if the update creates the key. */
   ttl?: Duration;
+  /** As for a put. */
+  ttlPauses?: boolean;
 }
 /**
  * The second argument of an update's function. The update commits only if the pages that were read through it are
@@ -91,7 +95,7 @@ export interface Once {
   key?: string | null;
   /** Describes the request, such as its method, path and body. Another request with the same key is refused. */
   request?: string | Uint8Array | null;
-  /** How long the record is kept. The default is 10 minutes. */
+  /** How long the record is kept, not counting outages. The default is 10 minutes. */
   ttl?: Duration;
 }
 export interface OnceOutcome<T = unknown, R = unknown> {
@@ -185,7 +189,7 @@ export type Compare = { unchanged: string } | (Key | { prefix: string }) & Paylo
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: RawDuration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: RawDuration; ttl_pauses?: boolean; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: RawDuration } & Key)
   | ({ op: 'touch'; ttl?: RawDuration } & Key)

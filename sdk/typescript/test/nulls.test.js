@@ -18,7 +18,7 @@ const calls = [
   [read, (c, o) => c.get('k', o)],
   [read, (c, o) => c.getMany(['k'], o)],
   [read, (c, o) => c.getBytes('k', o)],
-  [[...read, 'ttl', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
+  [[...read, 'ttl', 'ttlPauses', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
   [[...read, 'ttl'], (c, o) => c.update('k', () => 1, o)],
   [[...read, 'ttl'], (c, o) => c.updateMany(['k'], () => [1], o)],
   [[...read, 'ttl'], (c, o) => c.updateOnce({ prefix: 'p' }, ['k'], () => ({ values: [1] }), o)],

@@ -24,7 +24,7 @@ func NewAdd() *cobra.Command {
 print the sum. A missing key counts as 0. The value is stored as decimal text.
 
 --min rejects a negative N that would take the sum below the bound, and --max a
-positive N that would take it above. --ttl applies only if the key is created.
+positive N that would take it above. --ttl applies if the key has no expiry.
 
 The exit status is 1 if the value is not an integer or the sum would pass a
 bound or overflow 64 bits, and 4 if the outcome is unknown.`,
@@ -35,7 +35,7 @@ bound or overflow 64 bits, and 4 if the outcome is unknown.`,
 	}
 	least := cmd.Flags().Int64("min", 0, "fail if a negative N takes the sum below this")
 	most := cmd.Flags().Int64("max", 0, "fail if a positive N takes the sum above this")
-	ttl := cmd.Flags().Duration("ttl", 0, "delete a new key after this time")
+	ttl := cmd.Flags().Duration("ttl", 0, "delete the key after this time, unless it already expires")
 	cli.NotFromEnv(cmd, "ttl") // existing scripts may set TRIVET_TTL for put or lock
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)

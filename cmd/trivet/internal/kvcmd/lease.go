@@ -219,7 +219,8 @@ func printLease(f *connect.Flags, out, table io.Writer, l client.LeaseInfo) erro
 		return err
 	}
 	doc := apijson.LeaseInfo{
-		ID: l.ID, TTL: apijson.Duration(l.TTL), Remaining: new(apijson.Duration(l.Remaining)), ExpiresAt: l.ExpiresAt, KeyCount: l.KeyCount,
+		ID: l.ID, TTL: apijson.Duration(l.TTL), Remaining: new(apijson.Duration(l.Remaining)), ExpiresAt: l.ExpiresAt,
+		Deadline: l.Deadline, KeyCount: l.KeyCount,
 	}
 	if l.Lock != "" {
 		doc.Lock, doc.Lock64 = apijson.Split(l.Lock)

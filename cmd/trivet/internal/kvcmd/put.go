@@ -14,7 +14,7 @@ import (
 
 // NewPut returns the put command.
 func NewPut() *cobra.Command {
-	var ifAbsent, keepLease, evictable bool
+	var ifAbsent, keepLease, evictable, ttlPauses bool
 	var ifRevision, lease uint64
 	var ttl time.Duration
 	var expiresAt string
@@ -28,7 +28,8 @@ means that the key must not exist, like --if-absent. --guard writes only while a
 lock is held (see trivet lock).
 
 --ttl deletes the key after 1s to ten years unless it is overwritten first.
-A TTL pauses during an outage; --expires-at names a time that holds regardless.
+It runs in real time; --ttl-pauses stops it during an outage and in a backup, as
+a heartbeat needs. --expires-at deletes the key at a fixed time.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
 --evictable marks a cache entry, which the cluster deletes when it needs room.
@@ -48,6 +49,8 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 	cmd.Flags().BoolVar(&ifAbsent, "if-absent", false, "write only if the key does not exist")
 	cmd.MarkFlagsMutuallyExclusive("if-revision", "if-absent")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this time")
+	cmd.Flags().BoolVar(&ttlPauses, "ttl-pauses", false, "with --ttl: do not count outages or the age of a backup")
+	cli.NotFromEnv(cmd, "ttl-pauses")
 	cmd.Flags().Uint64Var(&lease, "lease", 0, "attach the key to this lease")
 	cmd.Flags().StringVar(&expiresAt, "expires-at", "", "delete the key at this RFC 3339 `time`")
 	cmd.MarkFlagsMutuallyExclusive("ttl", "lease", "expires-at")
@@ -68,6 +71,11 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 		}
 		if cmd.Flags().Changed("ttl") {
 			options = append(options, client.WithTTL(ttl))
+		}
+		if ttlPauses && !cmd.Flags().Changed("ttl") {
+			return cli.Failf(cli.ExitUsage, "--ttl-pauses needs --ttl")
+		} else if ttlPauses {
+			options = append(options, client.TTLPauses())
 		}
 		if cmd.Flags().Changed("lease") {
 			options = append(options, client.WithLease(lease))
