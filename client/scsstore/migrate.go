@@ -3,7 +3,6 @@ package scsstore
 import (
 	"context"
 	"encoding/json"
-	"errors"
 
 	"trivet/client"
 )
@@ -25,7 +24,8 @@ func (s *Store) Migrate(ctx context.Context) error {
 	return s.scan(ctx, "sha256<", afterNames, false, move)
 }
 
-// move gives a session its hashed key, and keeps its data and its expiry time.
+// move gives a session its hashed key, and keeps its data. The new key takes over the old one's lease, and so
+// its deadline.
 func (s *Store) move(ctx context.Context, token string) error {
 	for {
 		_, old, err := s.read(ctx, s.key(token), s.oldKey(token))
@@ -34,14 +34,7 @@ func (s *Store) move(ctx context.Context, token string) error {
 		if err != nil || !isLive(old) || foreign || old.Item.Lease == 0 {
 			return err
 		}
-		lease, err := s.client.LeaseInfo(ctx, old.Item.Lease)
-		if errors.Is(err, client.ErrLeaseNotFound) {
-			continue
-		}
-		if err != nil || lease.ExpiresAt.IsZero() { // every session has a fixed expiry time
-			return err
-		}
-		put := s.client.Txn().If(client.Absent(s.key(token))).Then(client.OpPut(s.key(token), old.Item.Value, client.WithExpiresAt(lease.ExpiresAt)))
+		put := s.client.Txn().If(client.Absent(s.key(token))).Then(client.OpPut(s.key(token), old.Item.Value, client.WithLease(old.Item.Lease)))
 		result, err := s.client.Txn().If(client.Unchanged(old.Item)).Then(client.OpTxn(put), client.OpDelete(old.Item.Key)).Commit(ctx)
 		if err != nil || result.Succeeded {
 			return err

@@ -10,8 +10,11 @@ import (
 )
 
 const (
-	// tombstoneTTL is how long a deleted session refuses commits. It must exceed the duration of a request.
+	// tombstoneTTL is how long a deleted session refuses commits. It must exceed the duration of a request,
+	// which an outage prolongs, so it pauses.
 	tombstoneTTL = time.Hour
+	// maxTTL is the cluster's limit.
+	maxTTL = 3650 * 24 * time.Hour
 	// maxTokenBytes limits session tokens. It is far above the 43 bytes of scs's tokens, and far below the
 	// maximum key size.
 	maxTokenBytes = 512
@@ -62,15 +65,23 @@ func (s *Store) read(ctx context.Context, key, oldKey string) (session, old clie
 
 func isLive(session client.GetResult) bool { return len(session.Item.Value) > 0 }
 
-// CommitCtx stores a session until expiry. It does nothing while the key holds the empty value that
-// [Store.DeleteCtx] leaves for an hour.
+// opCommit stores a session for at least a second, or deletes it if it has no time left.
+func opCommit(key string, data []byte, left time.Duration) client.Op {
+	if left <= 0 {
+		return client.OpDelete(key)
+	}
+	return client.OpPut(key, data, client.WithTTL(min(max(left, time.Second), maxTTL)))
+}
+
+// CommitCtx stores a session for the time that this host's clock has left until expiry. It does nothing while the
+// key holds the empty value that [Store.DeleteCtx] leaves for an hour.
 func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
 	if len(token) > maxTokenBytes || len(data) == 0 {
 		return errors.New("scsstore: a session needs data, and a token of at most 512 bytes")
 	}
 	put := func(key string, conditions ...client.Compare) (bool, error) {
 		conditions = append(conditions, client.ValueOf(key).NotEqual([]byte{}))
-		result, err := s.client.Txn().If(conditions...).Then(client.OpPut(key, data, client.WithExpiresAt(expiry))).Commit(ctx)
+		result, err := s.client.Txn().If(conditions...).Then(opCommit(key, data, time.Until(expiry))).Commit(ctx)
 		return result.Succeeded, err
 	}
 	key, oldKey, isName := s.keysForWrite(token)
@@ -107,10 +118,10 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if err != nil {
 		return err
 	}
-	tombstones := []client.Op{client.OpPut(key, nil, client.WithTTL(tombstoneTTL))}
+	tombstones := []client.Op{client.OpPut(key, nil, client.WithTTL(tombstoneTTL), client.TTLPauses())}
 	deletes := []client.Op{client.OpDelete(key)}
 	if old.Found {
-		tombstones = append(tombstones, client.OpPut(oldKey, nil, client.WithTTL(tombstoneTTL)))
+		tombstones = append(tombstones, client.OpPut(oldKey, nil, client.WithTTL(tombstoneTTL), client.TTLPauses()))
 		deletes = append(deletes, client.OpDelete(oldKey))
 	}
 	_, err = s.client.Txn().Then(tombstones...).Commit(ctx)

@@ -191,3 +191,22 @@ func TestDeletingASessionSucceedsWhenTheStorageQuotaIsFull(t *testing.T) {
 		}
 	}, trivettest.Quota(8<<10))
 }
+
+func TestACommitSendsADurationAndAPastExpiryEndsTheSession(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		for left, want := range map[time.Duration]time.Duration{time.Nanosecond: time.Second, time.Hour: time.Hour, 1 << 62: 3650 * 24 * time.Hour} {
+			require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(time.Hour)))
+			require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(left)))
+			touched, err := cluster.Client().Touch(t.Context(), "sessions/"+name("a"))
+			require.NoError(t, err)
+			require.Equal(t, want, touched.TTL)
+		}
+		require.NoError(t, s.Commit("a", []byte("ann"), time.Now()))
+		require.Empty(t, find(t, s, "a"))
+
+		require.NoError(t, s.Delete("a"))
+		require.NoError(t, s.Commit("a", []byte("ann"), time.Now()))
+		require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(time.Hour)))
+		require.Empty(t, find(t, s, "a"), "an expired commit keeps the logout's marker")
+	})
+}

@@ -9,7 +9,7 @@ import unittest
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -81,10 +81,10 @@ class BackendTest(unittest.TestCase):
         items = [self.client.get(item.key) for item in self.client.list(self.prefix)]
         return [item.remaining and round(item.remaining / 3600) for item in items]
 
-    def have_fixed_ends(self) -> list[bool]:
-        """Reports for each key whether it has an expiry time that no outage or restore postpones."""
+    def run_in_real_time(self) -> list[bool]:
+        """Reports for each key whether it has a TTL that no outage or restore postpones."""
         items = self.client.request("GET", "/v1/kv", query={"prefix": self.prefix})["items"]
-        return ["expires_at" in self.client.request("GET", f"/v1/leases/{item['lease']}") for item in items]
+        return ["deadline" in self.client.request("GET", f"/v1/leases/{item['lease']}") for item in items]
 
 
 class CacheTest(BackendTest):
@@ -127,7 +127,19 @@ class CacheTest(BackendTest):
         self.cache.add("added", 1)
         self.cache.set("touched", "text", None)
         self.cache.touch("touched")
-        self.assertEqual(self.have_fixed_ends(), [True] * 4)
+        self.assertEqual(self.run_in_real_time(), [True] * 4)
+
+    def test_the_timeout_of_a_lock_pauses(self) -> None:
+        with self.cache.lock("k", timeout=60) as lock:
+            lock.extend(60)
+            self.assertEqual(self.run_in_real_time(), [False])
+
+    def test_a_touch_renews_an_entry_that_has_a_fixed_end(self) -> None:
+        self.cache.set("k", 1)
+        (item,) = self.client.list(self.prefix)
+        self.client.put(item.key, 1, expires_at=datetime.now(timezone.utc) + timedelta(hours=1), evictable=True)
+        self.assertEqual((self.cache.touch("k", 7200), self.remaining(), self.run_in_real_time()), (True, [2], [True]))
+        self.assertTrue(self.client.get(item.key).evictable)
 
     def test_a_touch_undoes_no_concurrent_write(self) -> None:
         self.cache.set("n", 0)
@@ -158,9 +170,10 @@ class CacheTest(BackendTest):
         self.cache.set("first", 1)
         self.calls.clear()
         self.assertEqual([self.cache.add("k", large), self.cache.add("k", large + b"2")], [True, False])
-        self.assertEqual((self.cache.touch("k", 7200), self.cache.get("k"), self.remaining()), (True, large, [1, 2]))
+        self.assertEqual((self.cache.touch("k", None), self.cache.get("k"), self.remaining()), (True, large, [1, None]))
         self.assertEqual({call.op for call in self.calls}, {"put", "get"})
-        self.assertEqual(self.have_fixed_ends(), [True, True])
+        self.assertEqual((self.cache.touch("k", 7200), self.cache.get("k"), self.remaining()), (True, large, [1, 2]))
+        self.assertEqual(self.run_in_real_time(), [True, True])
         self.cache.set("k", large, 0)
         self.assertIsNone(self.cache.get("k"))
 
@@ -440,7 +453,7 @@ class SessionTest(BackendTest):
         self.assertNotIn(session.session_key, repr(items))
         for text in (text for item in items for text in (item.key, str(item.value))):
             self.assertFalse(any(session.exists(text[start:]) for start in range(len(text))))
-        self.assertEqual(self.have_fixed_ends(), [True, True])
+        self.assertEqual(self.run_in_real_time(), [True, True])
 
     def test_an_old_session_is_shared_with_older_instances_and_can_be_ended(self) -> None:
         self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
@@ -460,7 +473,7 @@ class SessionTest(BackendTest):
         keys = [self.old_login("7") for _ in range(5)]
         others = {"e" * 32: {"data": '{"cookie":{}}'}, "shop/" + "d" * 32: {"data": "signed"}, "other-value": b"x"}
         for name, value in others.items():
-            self.client.put(self.prefix + name, value, ttl=7200)
+            self.client.put(self.prefix + name, value, ttl=7200, ttl_pauses=True)
         self.assertEqual(self.open(keys[0]).get("_auth_user_id"), "7")
         self.assertTrue(all(self.client.get_many(self.prefix + key for key in keys)))
         with mock.patch.object(_session_keys, "_LISTED_AT_ONCE", 2):
@@ -468,7 +481,7 @@ class SessionTest(BackendTest):
         self.assertFalse(any(self.client.get_many(self.prefix + key for key in keys)))
         self.assertEqual([self.open(key).get("_auth_user_id") for key in keys], ["7"] * 5)
         self.assertTrue(all(self.client.get_many(self.prefix + name for name in others)))
-        self.assertEqual((self.remaining(), sum(self.have_fixed_ends())), ([2] * 8, 5))
+        self.assertEqual((self.remaining(), sum(self.run_in_real_time())), ([2] * 8, 5))
 
     def test_a_migration_between_any_two_requests_undoes_no_save_or_logout(self) -> None:
         def after_call(_: CallInfo) -> None:

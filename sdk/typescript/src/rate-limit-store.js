@@ -1,9 +1,8 @@
 /** @import { Trivet } from './client.js' */
-/** @import { Compare } from './types.js' */
 /** @typedef {{totalHits: number, resetTime: Date}} Hits */
 import { describe, hasCode } from './errors.js';
 import { refuseUnknown, warn } from './options.js';
-import { checkStore, expiryAfter, storeKey } from './store-key.js';
+import { checkStore, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
 
 /** A store for express-rate-limit. A key's window starts with its first request, and all instances count in it. */
@@ -41,25 +40,14 @@ export class RateLimitStore {
     const key = storeKey(this.prefix, name);
     const ttl = Math.max(this.#window, 1000);
     // A counter that never expires, as after a reset by a put, starts a window like a missing one.
-    /** @type {Compare[]} */
-    const noWindow = [{ key, target: 'lease', op: '==', number: 0 }];
     const {
       succeeded: first,
       results: [sum],
     } = await this.#trivet.txn({
-      if: noWindow,
-      then: [{ op: 'put', key, json: 1, expires_at: expiryAfter(ttl) }],
+      if: [{ key, target: 'lease', op: '==', number: 0 }],
+      then: [{ op: 'put', key, json: 1, ttl }],
       else: [{ op: 'add', key, delta: 1, ttl }],
     });
-    if (first && (sum?.remaining_ms ?? 0) < ttl / 2) {
-      // This host's clock may be behind, which must not lift the limit. A TTL does not depend on that clock.
-      await this.#trivet.txn({
-        if: noWindow,
-        then: [{ op: 'put', key, json: 1, ttl }],
-        else: [{ op: 'touch', key, ttl }],
-      });
-      return this.#hits(1, ttl);
-    }
     return this.#hits(first ? 1 : sum?.value, sum?.remaining_ms ?? ttl);
   }
 

@@ -1,13 +1,12 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, IndexSpec, Op, OpResult, Page, Txn, TxnResult } from './types.js' */
+/** @import { Compare, IndexSpec, Op, Page, Txn, TxnResult } from './types.js' */
 /** @typedef {{deadline?: number}} Turn A call of `inOrder` has a deadline if it has waited for earlier ones. */
 /** @typedef {{key: string, document: unknown}[]} Documents */
 import { apiProperty } from './api.js';
 import { encodeTxn, keyOf } from './encoding.js';
 import { describe, hasCode } from './errors.js';
 import { warn } from './options.js';
-import { expiryAfter } from './store-key.js';
 import { now } from './time.js';
 import { WriteOrder } from './write-order.js';
 
@@ -69,17 +68,8 @@ export class SessionKeys {
    */
   async get(key) {
     await this.#writes.pending(key);
-    return this.current(key, {});
-  }
-
-  /**
-   * Is `get` without the wait, for use within `inOrder`.
-   * @type {(key: string, turn: Turn) => Promise<OpResult | undefined>}
-   */
-  async current(key, { deadline }) {
-    const item = await (deadline ? this.#trivet.get(key, { timeout: timeLeft(deadline) }) : this.#trivet.get(key));
-    if (!item?.value || !this.#owns(item.value)) return undefined;
-    return { status: 200, json: item.value, mod_revision: item.modRevision, remaining_ms: item.remaining };
+    const item = await this.#trivet.get(key);
+    return item?.value && this.#owns(item.value) ? item : undefined;
   }
 
   /**
@@ -90,27 +80,20 @@ export class SessionKeys {
    */
   async put(key, document, { ttl, mustExist }, turn) {
     /** @type {Op} */
-    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, expires_at: expiryAfter(ttl) };
+    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl };
     if (mustExist) await this.#write({ if: [exists(key)], then: [put] }, turn);
     else if (this.#api) await this.#write(this.#unlessForeign(key, put), turn);
     else if (await this.#mayWrite(key)) await this.#trivet.txn({ if: [], then: [put] });
   }
 
   /**
-   * Changes a document's expiry time, which takes a put. Its condition keeps it from undoing a save or a logout.
-   * @param {string} key
-   * @param {number} ttl
-   * @param {OpResult} item the result of `get`
-   * @param {Turn} turn
-   * @returns {Promise<boolean>} false if the key has changed since then
+   * Gives a document a new TTL, if it still exists. A touch writes no value, so it cannot undo a save or a logout.
+   * @type {(key: string, ttl: number, turn: Turn) => Promise<void>}
    */
-  async renew(key, ttl, { json, mod_revision: revision = 0 }, turn) {
-    /** @type {Txn} */
-    const txn = {
-      if: [{ key, target: 'mod_revision', op: '==', number: revision }],
-      then: [{ op: 'put', key, json, expires_at: expiryAfter(ttl) }],
-    };
-    return (await this.#write(txn, turn, 'touch')).succeeded;
+  async renew(key, ttl, turn) {
+    /** @type {Op} */
+    const touch = { op: 'txn', if: [exists(key)], then: [{ op: 'touch', key, ttl }] };
+    await this.#write(this.#unlessForeign(key, touch), turn, 'touch');
   }
 
   /** Reports whether it deleted a document. @type {(key: string, turn: Turn) => Promise<boolean>} */

@@ -1,7 +1,7 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
 /** @import { Turn } from './session-keys.js' */
-/** @import { Duration, OpResult } from './types.js' */
+/** @import { Duration } from './types.js' */
 /** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
 /** @typedef {{cookie?: Cookie | undefined}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
@@ -39,8 +39,8 @@ export class SessionStore extends EventEmitter {
   #owner;
   #base = baseStore();
   /**
-   * The sessions that were loaded or saved, when each ends, and the item that it was loaded from.
-   * @type {WeakMap<object, {id: string, end: number, item?: OpResult | undefined}>}
+   * The sessions that were loaded or saved, and when each ends.
+   * @type {WeakMap<object, {id: string, end: number}>}
    */
   #stored = new WeakMap();
 
@@ -155,8 +155,8 @@ export class SessionStore extends EventEmitter {
   /** @param {string} id */
   async #read(id) {
     const item = await this.#keys.get(storeKey(this.#prefix, id));
-    const data = sessionOf(item?.json);
-    if (data) this.#stored.set(data, { id, end: Date.now() + (item?.remaining_ms ?? Infinity), item });
+    const data = sessionOf(item?.value);
+    if (data) this.#stored.set(data, { id, end: Date.now() + (item?.remaining ?? Infinity) });
     return data;
   }
 
@@ -194,11 +194,7 @@ export class SessionStore extends EventEmitter {
       if (Math.abs(gain) <= ttl * slack) return false;
       await Promise.resolve(); // express-session sends the headers right after this call
       if (gain > 0 && keepsOldCookie(id, data)) return false;
-      let item = (stored?.id === id && stored.item) || (await this.#keys.current(key, turn));
-      while (item && !(await this.#keys.renew(key, ttl, item, turn))) {
-        item = await this.#keys.current(key, turn);
-        if (Math.abs(ttl - (item?.remaining_ms ?? 0)) <= ttl * slack) break; // another request has renewed it
-      }
+      await this.#keys.renew(key, ttl, turn);
       return true;
     };
     await this.#keys.inOrder(key, renew, ranks.renewal);

@@ -12,9 +12,6 @@ export function storeKey(prefix, name) {
   return prefix + (text.length > longestName || /^#|\p{Surrogate}/u.test(text) ? `#${digest(text)}` : text);
 }
 
-/** Returns a fixed expiry time. Unlike a TTL, no outage or restore postpones it. @type {(ms: number) => string} */
-export const expiryAfter = (ms) => new Date(Date.now() + Math.ceil(ms)).toISOString();
-
 /** Checks the arguments that the stores share. @type {(trivet: unknown, prefix: unknown, example: string) => void} */
 export function checkStore(trivet, prefix, example) {
   if (typeof Object(trivet).txn !== 'function')

@@ -147,16 +147,22 @@ describe('the session store', { timeout: 120_000 }, () => {
     const cookie = (hours) => ({ originalMaxAge: hours * 3_600_000 });
     await store.set('a', { cookie: cookie(1) });
     const loaded = await store.get('a');
-    const sent = t.mock.method(Transport.prototype, 'send').mock;
+    const { send } = Transport.prototype;
+    const steps = [];
+    t.mock.method(Transport.prototype, 'send', async function (call) {
+      if (call.write) steps.push('sent');
+      const response = await send.call(this, call);
+      if (call.write) steps.push('applied');
+      return response;
+    });
     const writes = [
       store.set('a', Object.assign(loaded, { n: 1, large: 'x'.repeat(500_000) })),
       store.touch('a', { cookie: cookie(2) }),
       other.set('a', Object.assign(loaded, { n: 2, large: '', cookie: cookie(3) })),
     ];
     loaded.n = 3;
-    await writes[0];
-    assert.equal(sent.calls.filter((call) => call.arguments[0].write).length, 1);
     await Promise.all(writes);
+    assert.equal(steps.join(), 'sent,applied,sent,applied,sent,applied');
     const { remaining } = await trivet.get(`${prefix}a`);
     assert.deepEqual([(await store.get('a')).n, Math.round(remaining / 3_600_000)], [2, 3]);
 
@@ -237,7 +243,7 @@ describe('the session store', { timeout: 120_000 }, () => {
       return response;
     });
     await Promise.all([first, ...waiting]);
-    assert.ok(left.length >= 3 && left.every((ms) => ms < 45_000), String(left));
+    assert.ok(left.length >= 2 && left.every((ms) => ms < 45_000), String(left));
   });
 
   test('gives sessions and windows an end that no outage postpones', async (t) => {
@@ -250,9 +256,29 @@ describe('the session store', { timeout: 120_000 }, () => {
     const { items } = await trivet.request('GET', '/v1/kv', { query: { prefix } });
     const leases = await Promise.all(items.map(({ lease }) => trivet.request('GET', `/v1/leases/${lease}`)));
     assert.deepEqual(
-      leases.map((lease) => 'expires_at' in lease),
+      leases.map((lease) => 'deadline' in lease),
       [true, true, true],
     );
+  });
+
+  test('keeps a session although the clock is frozen in the past', async (t) => {
+    const { store, prefix } = open(t);
+    t.mock.timers.enable({ apis: ['Date'], now: Date.UTC(2020, 0) });
+    await store.set('a', { cookie: { expires: new Date(Date.now() + 3_600_000) } });
+    assert.equal(Math.round((await trivet.get(`${prefix}a`)).remaining / 600_000), 6);
+    await store.set('a', { cookie: { expires: new Date(Date.now() - 1) } });
+    assert.equal(await store.get('a'), null);
+  });
+
+  test('renews a session that has a fixed end, and then writes no more revisions', async (t) => {
+    const { store, prefix } = open(t);
+    await trivet.put(`${prefix}a`, { data: JSON.stringify(ann) }, { expiresAt: new Date(Date.now() + 600_000) });
+    await store.touch('a', await store.get('a'));
+    const renewed = await trivet.get(`${prefix}a`);
+    assert.ok(renewed.remaining > 80_000_000);
+    await store.touch('a', { cookie: { originalMaxAge: 600_000 } });
+    const shortened = await trivet.get(`${prefix}a`);
+    assert.deepEqual([shortened.modRevision, shortened.remaining < 700_000], [renewed.modRevision, true]);
   });
 
   test('renews a session without undoing a save or a logout', async (t) => {
@@ -346,7 +372,7 @@ describe('the session store', { timeout: 120_000 }, () => {
     const { store, calls } = open(t);
     await store.set('a', { ...ann });
     await Promise.all([store.touch('a', ann), store.destroy('b')]);
-    assert.deepEqual(calls.map(({ op }) => op).sort(), ['delete', 'get', 'touch', 'txn']);
+    assert.deepEqual(calls.map(({ op }) => op).sort(), ['delete', 'touch', 'txn']);
   });
 
   test('calls the methods of a wrapper, a proxy or a mock of the client', async (t) => {

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 from .._runtime import run
 from ._cache_keys import Key
-from ._clients import Operation, missing, with_ttl
+from ._clients import Operation, expiring, missing
 from ._entries import Entries
 
 
@@ -24,6 +24,8 @@ class LockNotOwnedError(LockError):
 
 class CacheLock:
     """A key of the cache that holds a random token. It is not renewed, and never evicted.
+
+    Its timeout pauses during an outage, in which its holder can neither extend nor release it.
 
     Unlike the locks of `Client`, it needs no permission beyond the cache's prefix.
     """
@@ -56,7 +58,8 @@ class CacheLock:
         blocking_timeout = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         deadline = math.inf if blocking_timeout is None else time.monotonic() + blocking_timeout
         token = json.dumps(secrets.token_hex(16))
-        put = with_ttl({"op": "put", "key": self._key, "value": token}, self.timeout)  # a lock is never evictable
+        put: Operation = {"op": "put", "key": self._key, "value": token, "ttl_pauses": self.timeout is not None}
+        put = expiring(put, self.timeout)
         while not run(self._entries.trivet.txn(if_=[missing(self._key)], then=[put])).succeeded:
             if not blocking or time.monotonic() + sleep > deadline:
                 return False
@@ -81,7 +84,7 @@ class CacheLock:
         if self.timeout is None:
             raise LockError("a lock without a timeout cannot be extended")
         left = 0 if replace_ttl else run(self._entries.remaining(Key(self._key)))
-        self._apply_if_owned(with_ttl({"op": "touch", "key": self._key}, left + additional_time))
+        self._apply_if_owned(expiring({"op": "touch", "key": self._key}, left + additional_time))
         return True
 
     def reacquire(self) -> bool:

@@ -4,7 +4,6 @@ Django creates a backend for each thread or request, which must not cost a conne
 """
 
 import os
-from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from django.conf import settings
@@ -96,21 +95,10 @@ def unchanged(key: str, mod_revision: int) -> Operation:
     return {"key": key, "target": "mod_revision", "op": "==", "number": mod_revision}
 
 
-def end_after(seconds: float) -> datetime:
-    return datetime.now(timezone.utc) + timedelta(seconds=min(seconds, LONGEST_TTL))
-
-
-def expiring(put: Operation, seconds: float | None) -> Operation:
-    """Gives a put a fixed expiry time, which no outage or restore postpones. What expires at once is deleted instead."""
+def expiring(op: Operation, seconds: float | None) -> Operation:
+    """Gives a put or a touch a TTL, which the cluster rounds up to a second. What expires at once is deleted instead."""
     if seconds is None:
-        return put
+        return op
     if seconds > 0:
-        return {**put, "expires_at": end_after(seconds).isoformat(timespec="milliseconds")}
-    return {"op": "delete", "key": put["key"]}
-
-
-def with_ttl(op: Operation, seconds: float | None) -> Operation:
-    """Gives a lock's put or touch a TTL, which neither an outage nor a wrong clock can end early."""
-    if seconds is None or seconds <= 0:
-        return expiring(op, seconds)
-    return {**op, "ttl": duration(min(seconds, LONGEST_TTL))}
+        return {**op, "ttl": duration(min(seconds, LONGEST_TTL))}
+    return {"op": "delete", "key": op["key"]}

@@ -15,7 +15,7 @@ from .._json import encode
 from .._runtime import TICK, T
 from .._values import Item, key_of
 from ._cache_keys import Key
-from ._clients import end_after, exists, expiring, read, unchanged
+from ._clients import LONGEST_TTL, exists, expiring, read, unchanged
 
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
 _LISTED_AT_ONCE = 5000
@@ -92,9 +92,9 @@ class Entries:
             only_if = [] if if_revision is None else [unchanged(key, if_revision)]
             return (await self.trivet.txn(if_=only_if, then=puts)).succeeded
         condition: dict[str, Any] = {} if if_revision is None else {"if_revision": if_revision}
-        end = None if timeout is None else end_after(timeout)
+        ttl = None if timeout is None else min(timeout, LONGEST_TTL)
         try:
-            await self.trivet.put(key, value, expires_at=end, evictable=evictable, **condition)
+            await self.trivet.put(key, value, ttl=ttl, evictable=evictable, **condition)
         except TrivetError as error:
             if error.code != "precondition_failed":
                 raise
@@ -134,19 +134,18 @@ class Entries:
         return dropped
 
     async def touch(self, key: Key, timeout: float | None) -> bool:
-        """Only a put changes an expiry time. Its condition keeps it from undoing a concurrent write or delete."""
+        """Only a put removes a timeout. Its condition keeps it from undoing a concurrent write or delete."""
         deadline = monotonic() + self.trivet._api.timeout(None)
         name = await self._locate(key)
-        item = await self.trivet.get(name)
-        while item:
+        if timeout is not None:
+            touch = expiring({"op": "touch", "key": name}, timeout)
+            return (await self.trivet.txn(if_=[exists(name)], then=[touch])).succeeded
+        while item := await self.trivet.get(name):
             stored = item.value if isinstance(item.value, bytes) else encode(item.value)
             if await self.put({key: stored}, timeout, if_revision=item.mod_revision):
                 return True
             if monotonic() > deadline:
                 raise TrivetError({"code": "unavailable", "detail": "the entry changes too often to be touched"})
-            item = await self.trivet.get(name)
-            if item and timeout and item.remaining and abs(item.remaining - timeout) < min(1, timeout / 20):
-                return True  # a concurrent call has set the same timeout, as is usual for a busy counter
         return False
 
     async def remaining(self, key: Key) -> float:
