@@ -108,7 +108,7 @@ func TestRedisExportConvertsNumbersAndExpiryTimes(t *testing.T) {
 		"hash n absent":  `{"key":"hash","json":{"n":-12345678901234567890.50,"zip":"01067"}}`,
 		"--ttl 30m hash": `{"key":"hash","json":{"n":"-12345678901234567890.50","zip":"01067"}}`,
 		"late n":         `{"key":"late","trivet_expires_at":"2100-01-01T00:00:00Z","value64":"eA=="}`,
-		"late --ttl=30m": `{"key":"late","ttl":"30m","value64":"eA=="}`,
+		"late --ttl=30m": `{"key":"late","ttl":"30m real-time","trivet_expires_at":"2100-01-01T00:00:00Z","value64":"eA=="}`,
 		"nothing*":       "",
 	} {
 		out, stderr, err := r.export(strings.Fields(args)...)

@@ -33,13 +33,14 @@ type Exported struct {
 	Keys, LeftOut uint64
 }
 
-// Export writes the keys with a prefix as JSON Lines for Read, each with its fixed expiry time or remaining
-// TTL. It leaves out the keys of locks and of pools; loading a pool's keys would prevent creating that pool
-// again.
+// Export writes the keys with a prefix as JSON Lines for Read, each with its expiry: a fixed time, the rest of a
+// TTL that pauses, or a whole real-time TTL and the time at which it ends. It leaves out the keys of locks and of
+// pools; loading a pool's keys would prevent creating that pool again.
 func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error) {
 	out := bufio.NewWriter(w)
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
+	nowMS := uint64(time.Now().UnixMilli())
 	for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
 		if view.OfLockOrPool(item) {
 			n.LeftOut++
@@ -50,6 +51,9 @@ func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error
 		line.Value, line.Value64 = textOrBinary(string(item.Value))
 		if ms := view.FixedExpiryMS(item.Lease); ms != 0 {
 			line.ExpiresAt = time.UnixMilli(int64(ms)).UTC()
+		} else if view.DeadlineMS(item.Lease) != 0 {
+			line.TTL = FormatTTL(Pair{TTL: time.Duration(view.RenewableTTLMS(item.Lease)) * time.Millisecond, RealTime: true})
+			line.ExpiresAt = time.UnixMilli(int64(view.ExpiresAtMS(item.Lease, nowMS))).UTC()
 		} else if view.RenewableTTLMS(item.Lease) != 0 { // an overdue key is exported too, because a delayed job becomes ready only when its key expires
 			line.TTL = fmt.Sprintf("%dms", min(max(view.ExpiresAtMS(item.Lease, 0), store.MinTTLMS), store.MaxTTLMS))
 		}

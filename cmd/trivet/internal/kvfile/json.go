@@ -154,10 +154,11 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 	case name == "evictable":
 		err = decode(&it.Evictable, "true or false")
 	case name == "ttl":
-		text := jsonobj.Unquote(value)
+		text, realTime := CutKind(jsonobj.Unquote(value))
 		if it.ZeroTTL = text == "0"; text != "" && text != "0s" && !it.ZeroTTL {
 			it.TTL, err = ParseTTL(text)
 		}
+		it.RealTime = realTime && it.TTL > 0
 	case name == "trivet_expires_at":
 		err = decode(&it.ExpiresAt, "an RFC 3339 time")
 	case name == "create_revision", name == "mod_revision", name == "version": // ignored: the cluster assigns new revisions and versions

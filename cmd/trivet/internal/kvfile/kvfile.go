@@ -9,7 +9,10 @@ type Pair struct {
 	Lease uint64
 	// TTL is the key's time to live, or 0 if it has none.
 	TTL time.Duration
-	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set.
+	// RealTime is set if the TTL runs in real time. Otherwise it pauses.
+	RealTime bool
+	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set. A load ignores it beside a TTL
+	// that pauses.
 	ExpiresAt time.Time
 	// Evictable is set if the cluster may delete the key to make room.
 	Evictable bool
@@ -19,6 +22,9 @@ type Pair struct {
 	// about to expire.
 	ZeroTTL bool
 }
+
+// HasRunningTTL reports whether the pair has a real-time TTL that has already begun, and ends at ExpiresAt.
+func (p Pair) HasRunningTTL() bool { return p.RealTime && !p.ExpiresAt.IsZero() }
 
 // WarnFunc receives a warning about a line: input that was ignored, or that may not mean what the user intends.
 type WarnFunc func(line int, text string)

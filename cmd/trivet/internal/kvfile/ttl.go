@@ -41,6 +41,24 @@ func ParseTTL(text string) (time.Duration, error) {
 	return RoundTTL(ttl)
 }
 
+// realTimeMark follows a TTL that runs in real time, in the field ttl and the column trivet_ttl. A TTL without it
+// pauses, like all TTLs of the files that releases before 0.11 wrote. A new column would be ambiguous, because
+// any other name may be that of a document's field.
+const realTimeMark = " real-time"
+
+// FormatTTL returns the text of a pair's TTL, with its kind.
+func FormatTTL(p Pair) string {
+	if p.RealTime {
+		return p.TTL.String() + realTimeMark
+	}
+	return p.TTL.String()
+}
+
+// CutKind splits the result of FormatTTL into the duration and the kind.
+func CutKind(text string) (duration string, realTime bool) {
+	return strings.CutSuffix(strings.TrimSpace(text), realTimeMark)
+}
+
 // RoundTTL checks the range of a TTL and rounds it up to whole milliseconds, and to at least MinTTL.
 func RoundTTL(ttl time.Duration) (time.Duration, error) {
 	if ttl <= 0 || ttl > MaxTTL {

@@ -224,6 +224,7 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		switch {
 		case !needsExpiry || it.Lease == 0:
 		case it.TTL != "":
+			p.RealTime = !it.Deadline.IsZero()
 			var err error
 			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
 				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)

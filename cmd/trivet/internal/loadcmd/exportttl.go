@@ -61,7 +61,7 @@ func setExpiry(ctx context.Context, c *client.Client, p *kvfile.Pair, l client.L
 		return err
 	}
 	if l.ExpiresAt.IsZero() && l.Lock == "" && l.Pool == "" { // a load can recreate no other lease as a TTL
-		p.TTL = l.TTL
+		p.TTL, p.RealTime = l.TTL, !l.Deadline.IsZero()
 	}
 	p.ExpiresAt = cmp.Or(l.ExpiresAt, time.Now().Add(l.Remaining).Truncate(time.Millisecond))
 	return nil

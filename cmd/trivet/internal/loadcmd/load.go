@@ -29,6 +29,7 @@ type loadFlags struct {
 	compare, sync, yes       bool
 	expectRows               uint64
 	ttl                      time.Duration
+	ttlPauses                bool
 	rows                     rowFlags
 }
 
@@ -118,13 +119,14 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	flags.BoolVar(&f.ifAbsent, "if-absent", false, "with FILE: skip the keys that already exist")
 	flags.BoolVar(&f.leased, "leased", false, "with FILE: load keys that had a lease of unknown duration, as permanent keys")
 	flags.DurationVar(&f.ttl, "ttl", 0, "with FILE: TTL of the keys that have none in the file")
+	flags.BoolVar(&f.ttlPauses, "ttl-pauses", false, "with FILE: make the TTLs of --ttl and --ttl-column pause during an outage")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "with FILE: validate it and print the first rows, without contacting the cluster")
 	flags.BoolVar(&f.compare, "compare", false, "with FILE: list its differences from the cluster, and write nothing")
 	flags.BoolVar(&f.sync, "sync", false, "with FILE: write only its differences from the cluster, and delete the extra keys under its prefix")
 	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation")
 	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "with FILE: write nothing unless it has exactly this `number` of rows, not counting a header")
 	f.rows.add(cmd)
-	fileFlags := append([]string{"key", "ttl", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)
+	fileFlags := append([]string{"key", "ttl", "ttl-pauses", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)
 	for _, name := range fileFlags {
 		cli.NotFromEnv(cmd, name) // these flags describe one file, and TRIVET_TTL may be set for another command
 	}

@@ -257,7 +257,9 @@ func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) erro
 		}
 		seen[string(p.Key)] = true
 		ttl := ""
-		if p.TTL > 0 {
+		if p.HasRunningTTL() {
+			ttl = fmt.Sprintf("  (TTL %v, expires %s)", p.TTL, p.ExpiresAt.UTC().Format(time.RFC3339Nano))
+		} else if p.TTL > 0 {
 			ttl = fmt.Sprintf("  (TTL %v)", p.TTL)
 		} else if !p.ExpiresAt.IsZero() {
 			ttl = fmt.Sprintf("  (expires %s)", p.ExpiresAt.UTC().Format(time.RFC3339Nano))

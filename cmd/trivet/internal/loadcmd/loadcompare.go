@@ -139,7 +139,7 @@ func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differen
 	// judge compares a row with its item, which is nil if the cluster lacks the key.
 	judge := func(row duplicates.Entry, it *connect.StreamedItem) error {
 		p, err := l.pairs.read(row.Row)
-		expired := p.TTL == 0 && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
+		expired := (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
 		switch {
 		case err != nil, l.leavesOutLeased(p):
 			return err
@@ -212,12 +212,14 @@ func sameTTL(row, full, remaining time.Duration) bool {
 
 // sameExpiry reports whether a key expires as its row says.
 func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
-	if permanent := p.TTL == 0 && p.ExpiresAt.IsZero(); permanent || it.Lease == 0 {
+	if permanent := isPermanent(p); permanent || it.Lease == 0 {
 		return permanent && it.Lease == 0
 	}
 	switch ttl, err := time.ParseDuration(it.TTL); {
 	case it.ExpiresAt.IsZero(): // the member does not know more
 		return true
+	case p.HasRunningTTL(): // a touch may have moved the key's deadline
+		return ttl == p.TTL && !it.Deadline.IsZero()
 	case p.TTL > 0:
 		return err != nil || ttl > 0 && sameTTL(p.TTL, ttl, time.Until(it.ExpiresAt))
 	case ttl > 0:
@@ -230,5 +232,9 @@ func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 // lets a sync that is repeated at once skip the keys that it has just written.
 func hasRunDown(p kvfile.Pair, it *connect.StreamedItem) bool {
 	tolerance := min(max(p.TTL/10, expirySlack), loadDelay)
-	return p.TTL > 0 && !it.ExpiresAt.IsZero() && p.TTL > time.Until(it.ExpiresAt)+tolerance
+	left := p.TTL
+	if p.HasRunningTTL() {
+		left = min(left, time.Until(p.ExpiresAt))
+	}
+	return p.TTL > 0 && !it.ExpiresAt.IsZero() && left > time.Until(it.ExpiresAt)+tolerance
 }

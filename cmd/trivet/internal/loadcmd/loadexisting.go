@@ -40,9 +40,9 @@ func (l *fileLoad) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error 
 }
 
 // reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. It never
-// rewrites the key, but restarts a TTL that equals the pair's.
+// rewrites the key, but restarts a TTL that equals the pair's, unless the pair says when it ends.
 func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
-	switch permanent := expiryOf(p) == nil; {
+	switch permanent := isPermanent(p); {
 	case !jsonobj.Equal(p.Value, item.Value), permanent != (item.Lease == 0):
 		return errDiffers
 	case permanent:
@@ -58,6 +58,10 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 	case lease.Lock != "", lease.Pool != "":
 	case !lease.ExpiresAt.IsZero():
 		if p.TTL == 0 && lease.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond {
+			return nil
+		}
+	case p.HasRunningTTL():
+		if p.TTL == lease.TTL && !lease.Deadline.IsZero() {
 			return nil
 		}
 	case p.TTL == lease.TTL:
@@ -85,7 +89,7 @@ func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets 
 	var keys []string
 	candidates := map[uint64]int{} // the index of a pair, by its key's lease
 	for i, p := range group {
-		if item := gets[i].Get.Item; p.TTL > 0 && item.Lease != 0 && jsonobj.Equal(p.Value, item.Value) {
+		if item := gets[i].Get.Item; p.TTL > 0 && !p.HasRunningTTL() && item.Lease != 0 && jsonobj.Equal(p.Value, item.Value) {
 			keys, candidates[item.Lease] = append(keys, item.Key), i
 		}
 	}

@@ -40,6 +40,7 @@ type fileLoad struct {
 	overwrite    bool
 	prefix       string
 	ttl          time.Duration
+	ttlPauses    bool
 	ifAbsent     bool
 	leased       bool
 	skipBadRows  bool
@@ -172,6 +173,7 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, err error) {
 	l = &fileLoad{
 		prefix: f.prefix, overwrite: f.mergesFile(cmd), ifAbsent: f.ifAbsent, leased: f.leased, keepRevision: f.keepRevision,
+		ttlPauses:   f.ttlPauses,
 		skipBadRows: f.rows.skipBadRows && !f.sync, skipLeased: f.rows.skipBadRows,
 		held: semaphore.NewWeighted(maxWaitingBytes),
 		log:  loadLog{name: path, out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
@@ -275,9 +277,13 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 				l.converted.discard()
 			}
 			if r.ExpiresAt.IsZero() {
-				if r.TTL = cmp.Or(r.TTL, l.ttl); r.TTL == 0 && needsExpiry(r.Pair) {
+				if r.TTL == 0 {
+					r.TTL, r.RealTime = l.ttl, l.ttl > 0
+				}
+				if r.TTL == 0 && needsExpiry(r.Pair) {
 					return bad(r.Line, errEndlessTimer)
 				}
+				r.RealTime = r.RealTime && !l.ttlPauses
 			}
 			return visit(position, r.Pair)
 		}

@@ -50,7 +50,7 @@ func (l *fileLoad) putPayload(ctx context.Context, p kvfile.Pair) error {
 		return client.ErrConflict
 	case !l.overwrite:
 		return l.putUnlessDifferent(ctx, p)
-	case same && existing.Lease == 0 && expiryOf(p) == nil:
+	case same && existing.Lease == 0 && isPermanent(p):
 		return nil
 	}
 	return l.putKey(ctx, p)

@@ -241,29 +241,35 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 	}
 }
 
-type expiryOption interface {
+type putOption interface {
 	client.PutOption
 	client.OpPutOption
 }
 
-// expiryOf returns the option that sets a pair's TTL or expiry time, or nil for a permanent key.
-func expiryOf(p kvfile.Pair) expiryOption {
+// optionsOf returns the options that give a key the expiry and the evictable mark of its pair.
+func optionsOf(p kvfile.Pair) (opts []putOption) {
 	switch {
+	case p.HasRunningTTL():
+		opts = append(opts, client.WithTTLUntil(p.TTL, p.ExpiresAt))
+	case p.RealTime:
+		opts = append(opts, client.WithTTL(p.TTL))
 	case p.TTL > 0:
-		return client.WithTTL(p.TTL)
+		opts = append(opts, client.WithTTL(p.TTL), client.TTLPauses())
 	case !p.ExpiresAt.IsZero():
-		return client.WithExpiresAt(p.ExpiresAt)
-	}
-	return nil
-}
-
-func opPut(p kvfile.Pair) client.Op {
-	var opts []client.OpPutOption
-	if expiry := expiryOf(p); expiry != nil {
-		opts = append(opts, expiry)
+		opts = append(opts, client.WithExpiresAt(p.ExpiresAt))
 	}
 	if p.Evictable {
 		opts = append(opts, client.Evictable())
+	}
+	return opts
+}
+
+func isPermanent(p kvfile.Pair) bool { return p.TTL == 0 && p.ExpiresAt.IsZero() }
+
+func opPut(p kvfile.Pair) client.Op {
+	var opts []client.OpPutOption
+	for _, o := range optionsOf(p) {
+		opts = append(opts, o)
 	}
 	return client.OpPut(string(p.Key), p.Value, opts...)
 }
@@ -298,11 +304,8 @@ func (l *fileLoad) putAt(ctx context.Context, p kvfile.Pair, revision uint64) er
 }
 
 func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair, opts ...client.PutOption) error {
-	if expiry := expiryOf(p); expiry != nil {
-		opts = append(opts, expiry)
-	}
-	if p.Evictable {
-		opts = append(opts, client.Evictable())
+	for _, o := range optionsOf(p) {
+		opts = append(opts, o)
 	}
 	_, err := l.c.Put(ctx, string(p.Key), p.Value, opts...)
 	return err

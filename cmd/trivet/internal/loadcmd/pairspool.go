@@ -57,13 +57,22 @@ func (s *pairSpool) read(offset int64) (kvfile.Pair, error) {
 	return decodePair(b), nil
 }
 
+// The flags of a spooled pair.
+const (
+	spooledEvictable = 1 << iota
+	spooledRealTime
+)
+
 func appendPair(b []byte, p kvfile.Pair) []byte {
-	evictable := int64(0)
+	flags := int64(0)
 	if p.Evictable {
-		evictable = 1
+		flags |= spooledEvictable
+	}
+	if p.RealTime {
+		flags |= spooledRealTime
 	}
 	for _, n := range [spooledNumbers]int64{
-		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()), evictable,
+		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()), flags,
 	} {
 		b = binary.AppendVarint(b, n)
 	}
@@ -89,7 +98,8 @@ func spooledSize(b []byte) int {
 func decodePair(b []byte) kvfile.Pair {
 	n, b := decodeNumbers(b)
 	return kvfile.Pair{
-		Key: b[:n[0]], Value: b[n[0] : n[0]+n[1]], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]), Evictable: n[7] != 0,
+		Key: b[:n[0]], Value: b[n[0] : n[0]+n[1]], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]),
+		Evictable: n[7]&spooledEvictable != 0, RealTime: n[7]&spooledRealTime != 0,
 	}
 }
 

@@ -133,9 +133,10 @@ func (c *converter) isField(members []jsonobj.Member, name string) bool {
 }
 
 // setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both columns. Unless the
-// options name the TTL column, such a row gets the expiry time, so that it does not outlive the original key.
+// options name the TTL column, such a row gets the expiry time, so that it does not outlive the original key. Only a
+// real-time TTL can have both.
 func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
-	ttlColumn := c.ttlColumn
+	ttlColumn, running := c.ttlColumn, false
 	if ttlColumn == TTLColumn || isEmpty(scalar(members, ttlColumn)) {
 		if value := scalar(members, c.expiryColumn); !isEmpty(value) {
 			if row.ExpiresAt, err = c.expiry(jsonobj.Unquote(value)); err != nil {
@@ -146,19 +147,20 @@ func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 		if row.Expired || c.ExpiryColumn != "" {
 			return nil
 		}
-		if !row.ExpiresAt.IsZero() && ttlColumn != TTLColumn {
-			if !isEmpty(scalar(members, TTLColumn)) {
-				c.warn(c.rowLine, "set a fixed expiry time, which touch cannot renew: use --ttl-column "+TTLColumn+" to restart the TTL instead")
-			}
-			return nil
-		}
-		ttlColumn = TTLColumn
+		running, ttlColumn = !row.ExpiresAt.IsZero() && ttlColumn != TTLColumn, TTLColumn
 	}
 	if value := scalar(members, ttlColumn); !isEmpty(value) {
-		row.ExpiresAt = time.Time{}
-		if row.TTL, row.Expired, err = c.ttl(jsonobj.Unquote(value)); err != nil {
+		text, realTime := kvfile.CutKind(jsonobj.Unquote(value))
+		if !running {
+			row.ExpiresAt = time.Time{}
+		} else if !realTime {
+			c.warn(c.rowLine, "set a fixed expiry time, which touch cannot renew: use --ttl-column "+TTLColumn+" to restart the TTL instead")
+			return nil
+		}
+		if row.TTL, row.Expired, err = c.ttl(text); err != nil {
 			return columnError(ttlColumn, value, err)
 		}
+		row.RealTime = row.TTL > 0 && (realTime || ttlColumn != TTLColumn)
 	}
 	return nil
 }

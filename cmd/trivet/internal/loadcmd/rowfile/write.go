@@ -18,7 +18,7 @@ import (
 const (
 	KeyColumn     = "trivet_key"
 	ExpiresColumn = "trivet_expires_at"
-	// TTLColumn has the full TTL of a key that touch can renew.
+	// TTLColumn has the full TTL of a key that touch can renew, as written by kvfile.FormatTTL.
 	TTLColumn = "trivet_ttl"
 	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Splitter rejects, or that has
 	// a field named like one of these columns.
@@ -62,7 +62,7 @@ func (w *Writer) Fields(p kvfile.Pair) (row []jsonobj.Member) {
 		row = append(row, text(ExpiresColumn, p.ExpiresAt.UTC().Format(time.RFC3339Nano)))
 	}
 	if p.TTL > 0 {
-		row = append(row, text(TTLColumn, p.TTL.String()))
+		row = append(row, text(TTLColumn, kvfile.FormatTTL(p)))
 	}
 	if document, members := w.splitter.SplitShared(p.Value); document != nil && !w.wantsWholeValues() &&
 		!slices.ContainsFunc(members, func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
