@@ -63,8 +63,7 @@ func headerBytes(h http.Header) (n int64) {
 	return n
 }
 
-// grpcBody is a request body that enforces receiveTimeout and MaxHeldBytes. It also restores
-// flow control: grpc-go reads a body as fast as it arrives, whether or not the handler keeps up.
+// grpcBody is a request body that enforces receiveTimeout and MaxHeldBytes.
 type grpcBody struct {
 	source    io.ReadCloser
 	streaming bool // the client may send any number of messages

@@ -33,9 +33,9 @@ const slowRequest = time.Second
 
 // limitSlowRequest cancels a call whose request does not arrive within receiveTimeout, or whose slow request
 // does not fit in MaxHeldBytes. grpc-go does not report partial messages, so a slow request is charged the
-// maximum message size. Client streams are exempt.
+// maximum message size. Client streams are exempt, and so are calls through net/http, which grpcBody limits.
 func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if method, ok := s.methods[info.FullMethodName]; !ok || method.IsClientStream {
+	if method, ok := s.methods[info.FullMethodName]; !ok || method.IsClientStream || ctx.Value(receiveHookKey{}) != nil {
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
