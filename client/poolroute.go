@@ -56,7 +56,8 @@ func OwnershipOf(ctx context.Context) *Ownership {
 //
 // Bodies of up to 256 KiB are buffered for retries. Larger bodies are streamed, as are HTTP/1 bodies of unknown
 // length with "Expect: 100-continue". If a request has that header, net/http closes its body when the response
-// starts, so a handler that responds before it reads the body must first write status 100.
+// starts, so a handler that responds before it reads the body must first write status 100. Its caller must not
+// wait for that response in the middle of the body, because net/http then delays the response until more arrives.
 //
 // If the owner fails, a request is retried if none of it was sent, or if it is idempotent and its body is
 // buffered. Idempotent requests are GET, HEAD, OPTIONS and those with an Idempotency-Key header, which the

@@ -553,7 +553,8 @@ func TestPartitionOwnerMayRespondBeforeReadingAForwardedBody(t *testing.T) {
 	for _, c := range []struct {
 		name, query string
 		// asks makes the caller send "Expect: 100-continue" without waiting. The first instance holds its body
-		// for this long.
+		// for this long. Such a caller cannot wait for the response to start: net/http does not start it during
+		// a read of the body.
 		asks time.Duration
 	}{
 		{"success", "early=200", 0},
@@ -569,17 +570,20 @@ func TestPartitionOwnerMayRespondBeforeReadingAForwardedBody(t *testing.T) {
 			// The last bytes are sent after the response has started.
 			rest, sendRest := io.Pipe()
 			context.AfterFunc(ctx, func() { rest.Close() })
+			finish := sync.OnceFunc(func() {
+				_, _ = sendRest.Write(body[len(body)-1000:])
+				sendRest.Close()
+			})
 			req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&"+c.query+"&key="+key, io.MultiReader(bytes.NewReader(body[:len(body)-1000]), rest))
 			require.NoError(t, err)
 			if c.asks > 0 {
 				req.Header["expect"] = []string{"100-continue"}
+				go finish()
 			}
 			resp, err := (&http.Transport{}).RoundTrip(req)
 			require.NoError(t, err)
 			defer resp.Body.Close()
-			_, err = sendRest.Write(body[len(body)-1000:])
-			require.NoError(t, err)
-			sendRest.Close()
+			finish()
 			text, err := io.ReadAll(resp.Body)
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprintf("%s %x", two.ID(), sha256.Sum256(body)), string(text))
