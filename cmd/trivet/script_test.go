@@ -237,6 +237,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	},
 	// age-key VAR FILE: writes a new secret key of age into the file, and sets VAR to its public key.
 	"age-key": func(ts *testscript.TestScript, neg bool, args []string) {
+		//lint:ignore SA1019 users have such keys
 		key, err := age.GenerateX25519Identity()
 		ts.Check(err)
 		ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(key.String()+"\n"), 0o600))

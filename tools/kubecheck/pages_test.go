@@ -171,6 +171,7 @@ const identityFile = "key.txt"
 
 // addBackupToValues configures an encrypted backup on a volume.
 func (s *site) addBackupToValues() {
+	//lint:ignore SA1019 users have such keys
 	identity, err := age.GenerateX25519Identity()
 	require.NoError(s.t, err)
 	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, identityFile), []byte(identity.String()+"\n"), 0o600))

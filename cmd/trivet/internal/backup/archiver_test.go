@@ -409,8 +409,7 @@ func TestNewerFormatsAreNotReportedAsCorrupt(t *testing.T) {
 
 func TestArchiverRefusesToAddUnencryptedBackupsToAnEncryptedArchive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		key, err := age.GenerateX25519Identity()
-		require.NoError(t, err)
+		key := newAgeKey(t)
 		w := newWork(t)
 		for _, recipients := range [][]age.Recipient{nil, {key.Recipient()}} {
 			w.cfg.Keys.Recipients = recipients
@@ -428,11 +427,11 @@ func TestArchiverRefusesToAddUnencryptedBackupsToAnEncryptedArchive(t *testing.T
 // With a public key alone an archiver writes backups that only the secret key can read.
 func TestEncryptedBackupsAreReadableOnlyWithTheSecretKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		key, err := age.GenerateX25519Identity()
-		require.NoError(t, err)
+		key := newAgeKey(t)
 		file := filepath.Join(t.TempDir(), "key.txt")
 		require.NoError(t, os.WriteFile(file, []byte(key.String()+"\n"), 0o600))
 		w := newWork(t)
+		var err error
 		w.cfg.Keys.Recipients, err = ParseRecipients([]string{key.Recipient().String()})
 		require.NoError(t, err)
 		w.c.apply(t, put("secret", "plain text"))
@@ -457,8 +456,7 @@ func TestEncryptedBackupsAreReadableOnlyWithTheSecretKey(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, fulls[0].Index, check.Base)
 
-		other, err := age.GenerateX25519Identity()
-		require.NoError(t, err)
+		other := newAgeKey(t)
 		w.cfg.Keys.Identities = []age.Identity{other}
 		_, err = w.archive().Restore(t.Context(), Moment{}, &bytes.Buffer{}, nil)
 		require.ErrorContains(t, err, "not in --age-identity")

@@ -46,8 +46,7 @@ func (w *work) once() {
 
 // encrypt gives the archiver only a public key, and returns the matching identities.
 func (w *work) encrypt() []age.Identity {
-	key, err := age.GenerateX25519Identity()
-	require.NoError(w.t, err)
+	key := newAgeKey(w.t)
 	w.cfg.Keys.Recipients = []age.Recipient{key.Recipient()}
 	return []age.Identity{key}
 }

@@ -26,6 +26,7 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 		if strings.HasPrefix(strings.ToUpper(text), "AGE-SECRET-KEY-") {
 			return nil, errors.New("got a secret key, but a recipient must be a public key (age1…)")
 		}
+		//lint:ignore SA1019 the replacement refuses X25519 keys, with which existing backups are encrypted
 		r, err := age.ParseRecipients(strings.NewReader(text))
 		if err != nil {
 			return nil, fmt.Errorf("%q is not an age public key (age1…)", text)

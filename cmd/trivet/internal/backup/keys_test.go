@@ -10,9 +10,16 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-func TestAgeIdentityFilesMayHaveABOMOrBeUTF16(t *testing.T) {
-	identity, err := age.GenerateX25519Identity()
+// newAgeKey returns a key of the kind that age-keygen creates by default.
+func newAgeKey(t require.TestingT) *age.X25519Identity {
+	//lint:ignore SA1019 users have such keys
+	key, err := age.GenerateX25519Identity()
 	require.NoError(t, err)
+	return key
+}
+
+func TestAgeIdentityFilesMayHaveABOMOrBeUTF16(t *testing.T) {
+	identity := newAgeKey(t)
 	text := "# public key: " + identity.Recipient().String() + "\r\n" + identity.String() + "\r\n"
 	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
 	require.NoError(t, err)

@@ -24,8 +24,7 @@ func TestNoPlaintextIsWrittenBesideAnEncryptedArchive(t *testing.T) {
 		for _, mode := range []string{"run", "once"} {
 			t.Run(name+"/"+mode, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					key, err := age.GenerateX25519Identity()
-					require.NoError(t, err)
+					key := newAgeKey(t)
 					w := newWork(t)
 					encrypting := w.cfg
 					encrypting.Keys.Recipients = []age.Recipient{key.Recipient()}
