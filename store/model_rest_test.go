@@ -374,7 +374,9 @@ func (m *model) recall(c *trivetpb.Command) (r *trivetpb.Result, replayed, remem
 	}
 	s.deadline = m.clock + s.ttl
 	if c.Seq <= s.ack {
-		return unknown(trivetpb.Code_BAD_REQUEST)
+		r, replayed, cached := unknown(trivetpb.Code_BAD_REQUEST)
+		r.Problem.Subcode = trivetpb.SubcodeSeqAcknowledged
+		return r, replayed, cached
 	}
 	s.ack = max(s.ack, c.Ack)
 	maps.DeleteFunc(s.resultCache, func(seq uint64, _ *trivetpb.Result) bool { return seq <= s.ack })
