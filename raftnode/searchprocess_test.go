@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,9 +59,7 @@ func (r *search) instrument(c *Config) {
 	}
 	c.clockSkew = func() time.Duration { return r.wrongClock.Load().skewOf(id) }
 	c.onEntry = func(index uint64, entry *trivetpb.Entry) {
-		if entry.GetLatestUnixMs() == 0 && slices.ContainsFunc(entry.GetCommands(), func(c *trivetpb.Command) bool { return c.GetOp() != nil }) {
-			r.lastTimeless.Store(time.Now().UnixNano())
-		}
+		r.noteClocks(id, entry)
 		p.applied.Store(index)
 		if index <= replayed { // a replay takes time, so that requests arrive during it
 			time.Sleep(r.scaled(300*time.Millisecond) / time.Duration(replayed)) // virtual

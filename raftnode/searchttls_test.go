@@ -3,9 +3,11 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"trivet/internal/trivetpb"
+	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
 )
 
@@ -34,6 +36,19 @@ func (r *search) misadjustClock(ctx context.Context) {
 
 // maxSkew is 0 in some seeds, because a wrong clock may delay expiry.
 func (p plan) maxSkew() time.Duration { return []time.Duration{0, time.Hour, time.Hour}[p.seed%3] }
+
+// noteClocks records the moments in which the cluster promises less of a TTL.
+func (r *search) noteClocks(id string, entry *trivetpb.Entry) {
+	if entry.GetLatestUnixMs() == 0 && slices.ContainsFunc(entry.GetCommands(), func(c *trivetpb.Command) bool { return c.GetOp() != nil }) {
+		r.lastTimeless.Store(time.Now().UnixNano())
+	}
+	if r.wrongClock.Load() == nil || r.maxSkew() == 0 {
+		return
+	}
+	if n := r.node(id); n != nil && len(raftconf.Voters(n.configuration())) == 1 {
+		r.lastSoleVoter.Store(time.Now().UnixNano())
+	}
+}
 
 // touchKeys writes keys with a real-time TTL, and touches each until it has expired. A key must exist for its TTL
 // from when its last write or touch was sent. No touch may find it once its TTL has passed since the last one was
@@ -73,7 +88,7 @@ func (r *search) touchUntilExpired(ctx context.Context, rnd *random, key []byte,
 			}
 			started, acknowledged = sent, time.Now()
 		case p.Code == trivetpb.Code_KEY_NOT_FOUND:
-			if early := time.Until(started.Add(ttl)); early > 0 {
+			if early := time.Until(started.Add(ttl)); early > 0 && r.lastSoleVoter.Load() < started.UnixNano() {
 				r.violation("%s expired at least %v early", key, early)
 			}
 			return
