@@ -42,6 +42,10 @@ tests:
       - {series: trivet_data_bytes, values: 95x20}
       - {series: trivet_evictable_bytes, values: 25x20}
       - {series: trivet_quota_bytes, values: 100x20}
+      - {series: trivet_capacity_bytes, values: 100x20}
+      - {series: 'trivet_data_bytes{instance="small"}', values: 95x20}
+      - {series: 'trivet_evictable_bytes{instance="small"}', values: 25x20}
+      - {series: 'trivet_capacity_bytes{instance="small"}', values: 80x20}
       - {series: 'trivet_prefix_bytes{prefix="geocache/"}', values: 95x20}
       - {series: 'trivet_prefix_evictable_bytes{prefix="geocache/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="geocache/"}', values: 100x20}
@@ -50,6 +54,10 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{prefix="geocache/"}', value: 1}
+      - expr: group by (instance) (ALERTS{alertname="TrivetCapacity", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{instance="small"}', value: 1}
   - name: the jobs of named Helm releases, beside a job that has no members
     interval: 1m
     input_series:

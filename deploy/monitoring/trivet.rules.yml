@@ -89,10 +89,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}
       - alert: TrivetCapacity
-        expr: trivet_data_bytes / trivet_capacity_bytes > 0.8
+        expr: (trivet_data_bytes - trivet_evictable_bytes) / trivet_capacity_bytes > 0.8
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The data exceeds 80 % of what the memory and disk of {{ $labels.instance }} can hold."}
+        annotations: {summary: "The data that cannot be evicted exceeds 80 % of what the memory and disk of {{ $labels.instance }} can hold."}
       - alert: TrivetQueueBacklog
         expr: min by (job, queue) (trivet_queue_oldest_blocked_seconds > trivet_queue_oldest_ready_seconds or trivet_queue_oldest_ready_seconds) > 600
         for: 5m
