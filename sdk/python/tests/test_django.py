@@ -222,6 +222,22 @@ class FullCacheTest(BackendTest):
         self.assertEqual(list(self.cache.get_many(["small", *range(40)])), ["small", *range(21, 40)])
         self.assertEqual(self.cache.set_many({f"many{n}": bytes(5000) for n in range(40)}), [])
 
+    def test_small_records_outlast_many_pages_and_their_headers(self) -> None:
+        self.set_quota(100_000)
+        view = cache_page(3600)(lambda request: HttpResponse(bytes(12_000)))
+        options = {"BACKEND": "trivet.django.cache.TrivetCache", "OPTIONS": {"prefix": self.prefix}}
+        with override_settings(CACHES={"default": options}, ALLOWED_HOSTS=["*"]):
+            self.cache.set("throttle", [1.5] * 5)
+            for n in range(80):  # ten times the quota
+                view(RequestFactory().get(f"/?n={n}"))
+        self.assertLess(len(self.cache.keys("*cache_page*")), 8)
+        self.assertEqual(len(self.cache.keys("*cache_header*")), 80)
+        self.assertEqual(self.cache.get("throttle"), [1.5] * 5)
+
+    def test_reads_a_padded_entry_of_release_0_10(self) -> None:
+        self.client.put(self.prefix + ":1:old", _entries.dumps(["Cookie"]).ljust(1024, b"\0"), evictable=True)
+        self.assertEqual([self.cache.get("old"), self.cache.get_many(["old"])["old"]], [["Cookie"]] * 2)
+
     def test_evicts_although_its_token_covers_only_a_part_of_the_prefix(self) -> None:
         grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}
         token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
