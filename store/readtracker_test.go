@@ -167,7 +167,7 @@ func BenchmarkGetFromAFullCache(b *testing.B) {
 				getting += time.Since(start)
 				start = time.Now()
 				if report := s.NextReadReport(); report != nil {
-					fine(b, s, 0, report)
+					apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{report}})
 				}
 				reporting += time.Since(start)
 				for _, key := range missing {
