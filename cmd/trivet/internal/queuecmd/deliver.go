@@ -29,11 +29,16 @@ func newEnqueue() *cobra.Command {
 	runAt := cmd.Flags().String("run-at", "", "make the job ready at this RFC 3339 `time`, regardless of outages")
 	group := cmd.Flags().String("group", "", "run the job after the earlier jobs of this group")
 	unique := cmd.Flags().String("unique", "", "if a job with this `key` has not started, print its ID instead")
+	replace := cmd.Flags().Bool("replace", false, "replace the job with the --unique key; a running one is not retried")
 	cli.NotFromEnv(cmd, "unique")
+	cli.NotFromEnv(cmd, "replace")
 	cli.NeedValues(cmd, "unique")
 	cmd.MarkFlagsMutuallyExclusive("delay", "run-at")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		if *replace && *unique == "" {
+			return cli.Failf(cli.ExitUsage, "--replace requires --unique, which names the job to replace")
+		}
 		when := client.Delay(*delay)
 		if cmd.Flags().Changed("run-at") {
 			ms, err := units.ParseDeadline(*runAt)
@@ -57,6 +62,9 @@ func newEnqueue() *cobra.Command {
 		}
 		if *unique != "" {
 			options = append(options, client.Unique(*unique))
+		}
+		if *replace {
+			options = append(options, client.Replace())
 		}
 		id, err := c.Queue(args[0]).Enqueue(ctx, value, options...)
 		if err != nil {
