@@ -52,9 +52,7 @@ func (r *search) runBursts() {
 	defer cancel()
 	r.background.Go(func() { r.useCounter(ctx) })
 	r.background.Go(func() { r.holdLeases(ctx) })
-	r.background.Go(func() { r.misadjustClock(ctx) })
-	r.background.Go(func() { r.touchKeys(ctx, 0) })
-	r.background.Go(func() { r.touchKeys(ctx, 1) })
+	r.background.Go(func() { r.useTTLs(ctx) })
 	// Watches and further writes spread the commit index, which hides some bugs, so half of the seeds run without them.
 	if r.seed%2 == 0 {
 		r.background.Go(func() { r.watchKeys(ctx) })

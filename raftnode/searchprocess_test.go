@@ -59,7 +59,7 @@ func (r *search) instrument(c *Config) {
 	}
 	c.clockSkew = func() time.Duration { return r.wrongClock.Load().skewOf(id) }
 	c.onEntry = func(index uint64, entry *trivetpb.Entry) {
-		r.noteClocks(id, entry)
+		r.noteTimeBounds(id, index, entry)
 		p.applied.Store(index)
 		if index <= replayed { // a replay takes time, so that requests arrive during it
 			time.Sleep(r.scaled(300*time.Millisecond) / time.Duration(replayed)) // virtual

@@ -3,7 +3,9 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"trivet/internal/trivetpb"
@@ -37,22 +39,77 @@ func (r *search) misadjustClock(ctx context.Context) {
 // maxSkew is 0 in some seeds, because a wrong clock may delay expiry.
 func (p plan) maxSkew() time.Duration { return []time.Duration{0, time.Hour, time.Hour}[p.seed%3] }
 
-// noteClocks records the moments in which the cluster promises less of a TTL.
-func (r *search) noteClocks(id string, entry *trivetpb.Entry) {
-	if entry.GetLatestUnixMs() == 0 && slices.ContainsFunc(entry.GetCommands(), func(c *trivetpb.Command) bool { return c.GetOp() != nil }) {
-		r.lastTimeless.Store(time.Now().UnixNano())
-	}
-	if r.wrongClock.Load() == nil || r.maxSkew() == 0 {
+// timeBounds has the Unix times of the entries, in the order in which any member first applied them.
+type timeBounds struct {
+	mu      sync.Mutex
+	index   uint64
+	entries []timeBound
+	// soleVoter is when a sole voter last applied an entry. It has no second opinion of the time.
+	soleVoter time.Time
+}
+
+type timeBound struct {
+	applied time.Time
+	known   bool
+	// width is the distance between the entry's two times, which bounds the error of each.
+	width time.Duration
+}
+
+func (r *search) noteTimeBounds(id string, index uint64, entry *trivetpb.Entry) {
+	b := r.timeBounds.Load()
+	if b == nil {
 		return
 	}
-	if n := r.node(id); n != nil && len(raftconf.Voters(n.configuration())) == 1 {
-		r.lastSoleVoter.Store(time.Now().UnixNano())
+	n := r.node(id)
+	sole := n != nil && len(raftconf.Voters(n.configuration())) == 1
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if sole {
+		b.soleVoter = time.Now()
 	}
+	if index > b.index && len(entry.GetCommands()) > 0 {
+		bound := timeBound{applied: time.Now(), known: entry.UnixMs != 0 && entry.LatestUnixMs != 0}
+		if bound.known {
+			bound.width = time.Duration(entry.LatestUnixMs-entry.UnixMs) * time.Millisecond
+		}
+		b.index, b.entries = index, append(b.entries, bound)
+	}
+}
+
+// tolerance returns how early and how late a TTL may end by now, if it started between sent and acknowledged.
+func (b *timeBounds) tolerance(sent, acknowledged time.Time, skew time.Duration) (early, late time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.soleVoter.Before(sent) {
+		early = 2 * skew
+	}
+	for _, e := range slices.Backward(b.entries) {
+		if e.applied.Before(sent) {
+			break
+		}
+		if !e.known && !e.applied.After(acknowledged) {
+			return early, math.MaxInt64 // its deadline may have been provisional
+		}
+		late = max(late, 2*e.width)
+	}
+	return early, late + early + 2*time.Millisecond
+}
+
+// useTTLs runs clients of TTLs while one clock is wrong, until ctx is done.
+func (r *search) useTTLs(ctx context.Context) {
+	r.timeBounds.Store(new(timeBounds))
+	defer r.timeBounds.Store(nil)
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	for client := range 3 {
+		clients.Go(func() { r.touchKeys(ctx, client) })
+	}
+	r.misadjustClock(ctx)
 }
 
 // touchKeys writes keys with a real-time TTL, and touches each until it has expired. A key must exist for its TTL
 // from when its last write or touch was sent. No touch may find it once its TTL has passed since the last one was
-// acknowledged, except for what a wrong clock and the delay of a reading add.
+// acknowledged, except for the uncertainty of the entries' times.
 func (r *search) touchKeys(ctx context.Context, client int) {
 	rnd, ttl := newRandom(int64(r.seed+client)), r.scaled(time.Second)
 	for ctx.Err() == nil {
@@ -74,21 +131,21 @@ func (r *search) touchUntilExpired(ctx context.Context, rnd *random, key []byte,
 	acknowledged, unsure := time.Now(), false
 	for {
 		select {
-		case <-time.After(ttl * oneOf[time.Duration](rnd, 2, 5, 9, 15) / 10): // virtual
+		case <-time.After(ttl * oneOf[time.Duration](rnd, 2, 5, 9, 11, 11) / 10): // virtual
 		case <-ctx.Done():
 			return
 		}
 		sent := time.Now()
 		p := r.callAnyone(rnd, wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.TouchOp{Key: key}))).Problem
+		mayBeEarly, mayBeLate := r.timeBounds.Load().tolerance(started, acknowledged, r.maxSkew())
 		switch {
 		case p == nil:
-			late := sent.Sub(acknowledged) - ttl
-			if late > r.timing.RPC+2*r.maxSkew() && !unsure && r.lastTimeless.Load() < started.UnixNano() {
+			if late := sent.Sub(acknowledged) - ttl; late > mayBeLate && !unsure {
 				r.violation("%s outlived its TTL by at least %v", key, late)
 			}
 			started, acknowledged = sent, time.Now()
 		case p.Code == trivetpb.Code_KEY_NOT_FOUND:
-			if early := time.Until(started.Add(ttl)); early > 0 && r.lastSoleVoter.Load() < started.UnixNano() {
+			if early := time.Until(started.Add(ttl)); early > mayBeEarly {
 				r.violation("%s expired at least %v early", key, early)
 			}
 			return

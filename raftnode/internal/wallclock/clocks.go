@@ -18,8 +18,6 @@ const (
 type Clocks struct {
 	mu       sync.Mutex
 	readings map[string]reading
-	// wasKnown is set once Read has had a majority of the clocks.
-	wasKnown bool
 }
 
 type reading struct {
@@ -81,20 +79,17 @@ func (c *Clocks) Read(voters []string, self string, own time.Time) (majority, la
 	quorum := len(voters)/2 + 1
 	if len(lower) >= quorum {
 		slices.Sort(lower)
-		majority, c.wasKnown = uint64(max(lower[len(lower)-quorum], 1)), true
+		majority = uint64(max(lower[len(lower)-quorum], 1))
 	}
 	if len(upper) >= quorum {
 		slices.Sort(upper)
 		return majority, max(uint64(max(upper[quorum-1], 1)), majority)
 	}
-	if !c.wasKnown && len(c.readings) == 0 {
-		return 0, 0
-	}
-	highest := max(ceilMS(own), 1)
+	var highest int64
 	for _, id := range voters {
 		if r, ok := c.readings[id]; ok {
 			wall, _ := r.at(now)
-			highest = max(highest, ceilMS(wall.Add(r.roundTrip)))
+			highest = max(highest, ceilMS(wall.Add(r.roundTrip)), ceilMS(own), 1)
 		}
 	}
 	return majority, uint64(highest)

@@ -63,7 +63,9 @@ func TestWithoutRecentReadingsOnlyTheLatestTimeIsEstimated(t *testing.T) {
 			majority, latest := c.Read([]string{"a", "b", "c"}, "a", time.Now().Add(-time.Hour))
 			return []uint64{majority, latest}
 		}
-		require.Equal(t, []uint64{0, 0}, read(), "the member's own clock is no evidence")
+		c.Read([]string{"a"}, "a", time.Now())
+		c.Observe("replica", time.Now(), 0)
+		require.Equal(t, []uint64{0, 0}, read(), "the member's own clock is no evidence, even if it was the sole voter")
 		c.Observe("b", time.Now(), 0)
 		time.Sleep(2 * maxAge)
 		require.Equal(t, []uint64{0, uint64(time.Now().UnixMilli())}, read())
