@@ -20,6 +20,8 @@ func TestOutageDoesNotPostponeAnAbsoluteExpiryTime(t *testing.T) {
 			_, err := c.Put(ctx, key, nil, expiry, client.WithIdempotencyKey(key))
 			require.NoError(t, err)
 		}
+		_, err := c.Put(ctx, "heartbeat", nil, client.WithTTL(time.Minute), client.TTLPauses())
+		require.NoError(t, err)
 		for i := range 3 {
 			cluster.Kill(i)
 		}
@@ -27,9 +29,11 @@ func TestOutageDoesNotPostponeAnAbsoluteExpiryTime(t *testing.T) {
 		cluster.Restart(0)
 		cluster.Restart(1)
 
-		_, err := c.Get(ctx, "overdue")
+		_, err = c.Get(ctx, "overdue")
 		require.ErrorIs(t, err, client.ErrNotFound)
 		_, err = c.Get(ctx, "ttl")
+		require.ErrorIs(t, err, client.ErrNotFound)
+		_, err = c.Get(ctx, "heartbeat")
 		require.NoError(t, err)
 		item, err := c.Get(ctx, "later")
 		require.NoError(t, err)

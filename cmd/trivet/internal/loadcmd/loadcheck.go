@@ -52,6 +52,26 @@ func (l *fileLoad) checkConnection(ctx context.Context) error {
 	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
 }
 
+// checkLevel fails if the input has keys that the cluster refuses until its upgrade is finalized. Every member that
+// responds must report the hold, because one may not have applied its end yet.
+func (l *fileLoad) checkLevel(ctx context.Context) error {
+	if !l.hasRunningTTLs {
+		return nil
+	}
+	var hold uint64
+	for _, endpoint := range l.source.Endpoints {
+		if status, err := l.c.Status(ctx, endpoint); err == nil {
+			if hold = status.HoldLevel; hold == 0 || hold >= store.LevelRealTime {
+				return nil
+			}
+		}
+	}
+	if hold == 0 {
+		return nil
+	}
+	return cli.Failf(cli.ExitUnserved, "%s has real-time TTLs, which need feature level %d, but the cluster holds level %d: run trivet cluster finalize first; nothing was written", l.log.name, store.LevelRealTime, hold)
+}
+
 // checkAndRewind validates a file and prepares it for the second pass.
 func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFile, error) {
 	begin, err := file.Seek(0, io.SeekCurrent)
@@ -95,6 +115,7 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		if len(checked.preview) < previewRows {
 			checked.preview = append(checked.preview, p)
 		}
+		l.hasRunningTTLs = l.hasRunningTTLs || p.HasRunningTTL()
 		record = appendPair(record[:0], p)
 		l.converted.add(record)
 		return l.rememberKey(position, p)

@@ -80,6 +80,8 @@ type fileLoad struct {
 	hasJobs bool
 	// omittedReceipts lists the keys taken/ID that are left out. A key may be listed once for each pass.
 	omittedReceipts []string
+	// hasRunningTTLs is set if the first pass has found a pair with both deadlines.
+	hasRunningTTLs bool
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool
 	// streamFailed is set once a stream of TTLs has failed, so that later groups do not wait for one.
@@ -150,6 +152,9 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 	defer l.converted.discard()
 	checked, err := l.checkAndRewind(ctx, file)
 	if err != nil {
+		return err
+	}
+	if err := l.checkLevel(ctx); err != nil {
 		return err
 	}
 	indexes := l.readyIndexes(ctx)

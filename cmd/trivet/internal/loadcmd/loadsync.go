@@ -76,6 +76,9 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	if err != nil {
 		return err
 	}
+	if err := l.checkLevel(ctx); err != nil {
+		return err
+	}
 	if err := l.pairs.flush(); err != nil {
 		return cli.PartlyDone{Err: err, Done: "nothing was written"}
 	}
