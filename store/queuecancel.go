@@ -47,14 +47,27 @@ func deletedUniqueKey(op *trivetpb.Op) (name uniqueName, ok bool) {
 
 // plannedDeletions holds the unique keys that the current transaction replaces or deletes. A key changes only once
 // in a revision, so a job that the transaction would first enqueue and then delete is never written. The results
-// are the same as if it had been. The map is nil outside a transaction, and below levelCancel.
-type plannedDeletions map[uniqueName]plannedDeletion
+// are the same as if it had been. It is empty outside a transaction, and below levelCancel.
+type plannedDeletions struct {
+	byName sortedMap[string, plannedDeletion]
+}
 
 type plannedDeletion struct {
 	// left counts the deletions that are still to come.
 	left int
 	// unwritten is the ID of the job that the next of them deletes, or "".
 	unwritten string
+}
+
+func (d *plannedDeletions) get(name uniqueName) (planned plannedDeletion) {
+	if btreeOf(&d.byName).Len() > 0 {
+		planned, _ = btreeOf(&d.byName).Get(name.queue + "/" + name.key)
+	}
+	return planned
+}
+
+func (d *plannedDeletions) set(name uniqueName, planned plannedDeletion) {
+	btreeOf(&d.byName).Set(name.queue+"/"+name.key, planned) // the name of a queue has no slash
 }
 
 // plan adds the deletions of the branches that path selects, and returns the rest of the path.
@@ -67,29 +80,26 @@ func (d *plannedDeletions) plan(txn *trivetpb.TxnOp, path []bool) []bool {
 		if inner := op.GetTxn(); inner != nil {
 			path = d.plan(inner, path)
 		} else if name, ok := deletedUniqueKey(op); ok {
-			if *d == nil {
-				*d = plannedDeletions{}
-			}
-			(*d)[name] = plannedDeletion{left: (*d)[name].left + 1}
+			d.set(name, plannedDeletion{left: d.get(name).left + 1})
 		}
 	}
 	return path
 }
 
 // withhold reports whether a later operation deletes a new job, and if so, records the job.
-func (d plannedDeletions) withhold(name uniqueName, id string) bool {
-	left := d[name].left
+func (d *plannedDeletions) withhold(name uniqueName, id string) bool {
+	left := d.get(name).left
 	if left > 0 {
-		d[name] = plannedDeletion{left, id}
+		d.set(name, plannedDeletion{left, id})
 	}
 	return left > 0
 }
 
 // execute records that a deletion is running, and reports whether it deletes a withheld job.
-func (d plannedDeletions) execute(name uniqueName) bool {
-	planned, ok := d[name]
-	if ok {
-		d[name] = plannedDeletion{left: planned.left - 1}
+func (d *plannedDeletions) execute(name uniqueName) bool {
+	planned := d.get(name)
+	if planned.left > 0 {
+		d.set(name, plannedDeletion{left: planned.left - 1})
 	}
 	return planned.unwritten != ""
 }

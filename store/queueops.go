@@ -52,7 +52,7 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		if q, ok := btreeOf(&a.queues).Get(j.queue); ok {
 			j.id = q.unique.unstarted.with(unique.key)
 		}
-		if j.id = cmp.Or(j.id, a.planned[unique].unwritten); j.id != "" {
+		if j.id = cmp.Or(j.id, a.planned.get(unique).unwritten); j.id != "" {
 			enqueued.Id, enqueued.Merged = []byte(j.id), true
 			return nil
 		}

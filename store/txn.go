@@ -22,7 +22,7 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 		a.planned.plan(op, path)
 	}
 	p := a.branch(op, &path, result)
-	a.planned = nil
+	a.planned = plannedDeletions{}
 	return p
 }
 
