@@ -17,7 +17,8 @@ import (
 // A cache is the evictable keys of the innermost prefix quota that covers them, or of none. Its reads are tracked
 // while a limit that can evict from it is over half full. Each of its size classes goes through rounds, and a read is
 // reported if its key has not been used in the current round. A round ends with the turnover of a part of the
-// class's bytes. Reports are therefore proportional to writes, and a cache that is only read reports each key once.
+// bytes of the class and the larger ones, whose keys go sooner. Reports therefore follow the writes, and a store that
+// is only read reports each key once.
 type readTracker struct {
 	// caches is sorted by prefix, and immutable. It is nil while no cache is tracked. It changes under the store's
 	// lock, at least for reading.
@@ -25,15 +26,22 @@ type readTracker struct {
 	// turnoverBytes adds up the growth of evictable keys and the evicted bytes. The store's lock guards it.
 	turnoverBytes uint64
 	wake          chan struct{}
+	// handled spares most gets the search of the last reads, which takes longer than the get. A key's slot has its
+	// tag if the key was used in the current round, or is in the next report. It is allocated before caches is set.
+	handled *[handledSlots]atomic.Uint32
 
 	// mu guards the keys of the next report, and their total length. Readers never wait for it.
 	mu       sync.Mutex
 	keys     keySet
 	keyBytes int
+	// full is set once the next report has no room. It changes under mu.
+	full atomic.Bool
 }
 
-// roundsPerClass is the number of rounds in which the turnover reaches the size of a class. In a full cache, each
-// written byte counts twice, so a round lasts for an eighth of the class.
+const handledSlots = 1 << 15
+
+// roundsPerClass is the number of rounds in which the turnover reaches the size of a class and the larger ones. In a
+// full cache, each written byte counts twice, so a round lasts for an eighth of that size.
 const roundsPerClass = 4
 
 type trackedCache struct {
@@ -55,28 +63,55 @@ func (t *readTracker) note(key string, v *keyindex.Version, lastReads *sortedMap
 }
 
 func (t *readTracker) noteEvictable(key string, v *keyindex.Version, lastReads *sortedMap[string, uint64]) {
-	if !t.isOld(key, v, lastReads) || !t.mu.TryLock() {
+	start := t.roundStart(key, v)
+	if v.Mod >= start || t.full.Load() {
 		return
 	}
-	defer t.mu.Unlock()
-	if t.keys.Len() == maxReportKeys || t.keyBytes+len(key) > maxReportBytes || t.keys.has(key) {
-		return
+	slot, tag := t.slotOf(key, start)
+	switch {
+	case slot.Load() == tag:
+	case lastUse(key, v, lastReads) >= start:
+		slot.Store(tag)
+	case t.mu.TryLock():
+		if t.add(key) {
+			slot.Store(tag) // under mu, so that NextReadReport clears it afterwards
+		}
+		t.mu.Unlock()
 	}
-	t.keys.add(strings.Clone(key))
-	t.keyBytes += len(key)
-	t.signal()
 }
 
-// isOld reports whether an evictable key of a tracked cache has not been used in the current round.
-func (t *readTracker) isOld(key string, v *keyindex.Version, lastReads *sortedMap[string, uint64]) bool {
+// add reports whether the key is now in the next report. It requires mu.
+func (t *readTracker) add(key string) bool {
+	if t.keys.has(key) {
+		return true
+	}
+	fits := t.keys.Len() < maxReportKeys && t.keyBytes+len(key) <= maxReportBytes
+	if fits {
+		t.keys.add(strings.Clone(key))
+		t.keyBytes += len(key)
+		t.signal()
+	}
+	if !fits || t.keys.Len() == maxReportKeys {
+		t.full.Store(true)
+	}
+	return fits
+}
+
+// slotOf returns a key's slot in handled, and its tag in the round that began at start. No tag is 0.
+func (t *readTracker) slotOf(key string, start uint64) (*atomic.Uint32, uint32) {
+	hash := textHash(key)
+	return &t.handled[hash%handledSlots], uint32(scramble(hash+start)) | 1
+}
+
+// roundStart returns the revision at which an evictable key's current round began, or 0 if its cache is not tracked.
+func (t *readTracker) roundStart(key string, v *keyindex.Version) uint64 {
 	caches := t.current()
 	for i := len(caches) - 1; i >= 0; i-- {
 		if cache := &caches[i]; strings.HasPrefix(key, cache.prefix) {
-			start := cache.rounds[sizeClass(itemBytes(key, v))].revision
-			return v.Mod < start && lastUse(key, v, lastReads) < start
+			return cache.rounds[sizeClass(itemBytes(key, v))].revision
 		}
 	}
-	return false
+	return 0
 }
 
 func (t *readTracker) current() []trackedCache {
@@ -111,6 +146,7 @@ func (s *Store) NextReadReport() *trivetpb.Command {
 	t.mu.Lock()
 	noted := t.keys
 	t.keys, t.keyBytes = keySet{}, 0
+	t.full.Store(false)
 	t.mu.Unlock()
 
 	var keys [][]byte
@@ -118,7 +154,9 @@ func (s *Store) NextReadReport() *trivetpb.Command {
 	st := s.state
 	t.track(st)
 	for _, key := range btreeOf(&noted.m).Keys() { // an earlier report or a write may have made it young since it was noted
-		if v := st.table.Find(key).Newest(); v.Evictable() && t.isOld(key, v, st.lastReads.m) {
+		slot, _ := t.slotOf(key, 0)
+		slot.Store(0) // the report may be lost
+		if v := st.table.Find(key).Newest(); v.Evictable() && lastUse(key, v, st.lastReads.m) < t.roundStart(key, v) {
 			keys = append(keys, []byte(key))
 		}
 	}
@@ -150,11 +188,14 @@ func (t *readTracker) track(st *state) {
 			caches[1+i].rounds, tracked = t.rounds(st, q.Prefix, []agetree.Range{q.keys()}), true
 		}
 	}
-	if tracked {
-		t.caches.Store(&caches)
-	} else {
+	if !tracked {
 		t.caches.Store(nil)
+		return
 	}
+	if t.handled == nil {
+		t.handled = new([handledSlots]atomic.Uint32)
+	}
+	t.caches.Store(&caches)
 }
 
 // rounds returns the current rounds of a cache.
@@ -163,8 +204,8 @@ func (t *readTracker) rounds(st *state, prefix string, ranges []agetree.Range) (
 	if i := slices.IndexFunc(caches, func(c trackedCache) bool { return c.prefix == prefix }); i >= 0 {
 		rounds = caches[i].rounds
 	}
-	for class, current := range rounds {
-		var bytes uint64
+	var bytes uint64
+	for class, current := range slices.Backward(rounds[:]) {
 		for _, r := range ranges {
 			bytes += st.evictables.classes[class].Size(r).Bytes
 		}

@@ -138,6 +138,43 @@ func TestAFloodEvictsNoKeyThatIsRead(t *testing.T) {
 	require.LessOrEqual(t, s.WorkStats().ReportedReads, uint64(3*2*roundsPerClass*busy+busy))
 }
 
+// Small keys outlast pages, so reporting them after each page would only crowd other keys out of the reports.
+func TestAFewSmallKeysAreReportedNoMoreOftenThanThePagesAroundThem(t *testing.T) {
+	const capacity, small = 200, "cache/throttle"
+	s := storeAt(t, Level)
+	fine(t, s, 0, quotaCommand("cache/", 1000*capacity), opCommand(marked(putOp(small, ""))))
+	fillCache(t, s, capacity)
+	for page := range capacity {
+		_, found, _ := s.Get([]byte(small))
+		require.True(t, found, "after %d pages", page)
+		reportReads(t, s)
+		do(t, s, marked(sizedPut(cacheKey(capacity+page), 1000)))
+	}
+	require.InDelta(t, 2*roundsPerClass, s.WorkStats().ReportedReads, 1)
+}
+
+// A search of the nil last reads would panic.
+func TestOnlyAGetThatMayBeReportedSearchesTheLastReads(t *testing.T) {
+	s := storeAt(t, Level)
+	fine(t, s, 0, quotaCommand("cache/", 2000*maxReportKeys))
+	fillCache(t, s, maxReportKeys+2)
+	noSearch := func(key, why string) {
+		require.NotPanics(t, func() { s.tracker.note(key, s.state.table.Find(key).Newest(), nil) }, why)
+	}
+	key := cacheKey(0)
+	s.Get([]byte(key))
+	noSearch(key, "the key is in the next report")
+	require.NotNil(t, s.NextReadReport())
+	s.Get([]byte(key))
+	require.Equal(t, []string{key}, reportReads(t, s), "the first report was lost")
+	s.Get([]byte(key))
+	noSearch(key, "the key was reported in this round")
+	for i := range maxReportKeys {
+		s.Get([]byte(cacheKey(1 + i)))
+	}
+	noSearch(cacheKey(1+maxReportKeys), "the next report is full")
+}
+
 // BenchmarkGetFromAFullCache reads keys with a skewed distribution, and writes those that are missing. Every 5,000
 // gets, it applies the report that a member would propose. Only the gets count toward ns/get.
 func BenchmarkGetFromAFullCache(b *testing.B) {
