@@ -102,8 +102,9 @@ class PackagesTest(unittest.TestCase):
         visitor = Visitor("192.0.2.1")
         self.assertEqual(visitor.admitted(LIMIT + 2), (LIMIT, LIMIT))
         for page_bytes in (5000, 40):  # the pages' header entries alone would fill the cache
-            self.flood(200, page_bytes)
-        self.assertEqual(visitor.admitted(1), (0, 0))
+            for _ in range(40):  # a refused request only reads its throttle
+                self.flood(5, page_bytes)
+                self.assertEqual(visitor.admitted(1), (0, 0))
 
     @override_settings(SESSION_ENGINE="django.contrib.sessions.backends.cache")
     def test_a_flood_spares_the_sessions_in_the_cache(self) -> None:
