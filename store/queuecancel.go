@@ -12,9 +12,11 @@ import (
 // store, and travels with the keys through snapshots and exports. Once taken/ID is gone too, the job has no state,
 // and settleDeletion deletes it.
 
-// canceled reports whether a job is in flight, and must not start another attempt.
+// canceled reports whether a job is in flight, and must not start another attempt. A job that was deleted in flight has
+// the same keys once a client has put its payload back, but may be retried.
 func (st *state) canceled(j job) bool {
-	return st.settings.Level >= levelCancel && queuekey.Canceled(func(part jobPart) bool { return st.hasPart(j, part) })
+	has := func(part jobPart) bool { return st.hasPart(j, part) }
+	return st.settings.Level >= levelCancel && queuekey.Canceled(has) && !st.holdsAfterDeletion(j)
 }
 
 // cancelRunning cancels the jobs in flight that have a unique key.
@@ -86,13 +88,9 @@ func (d *plannedDeletions) plan(txn *trivetpb.TxnOp, path []bool) []bool {
 	return path
 }
 
-// withhold reports whether a later operation deletes a new job, and if so, records the job.
-func (d *plannedDeletions) withhold(name uniqueName, id string) bool {
-	left := d.get(name).left
-	if left > 0 {
-		d.set(name, plannedDeletion{left, id})
-	}
-	return left > 0
+// withhold records a new job that a later operation deletes.
+func (d *plannedDeletions) withhold(name uniqueName, id string) {
+	d.set(name, plannedDeletion{d.get(name).left, id})
 }
 
 // execute records that a deletion is running, and reports whether it deletes a withheld job.

@@ -165,3 +165,23 @@ func TestOperationsOnUniqueKeysActInATransactionAsInSequence(t *testing.T) {
 			describeJobs(t, together, map[string]string{string(first.Id): "first"}, ops, got), "%v", ops)
 	}
 }
+
+// A transaction that writes nothing takes no revision, which is what makes IDs differ.
+func TestTheIDOfAnUnwrittenJobIsNotGivenToAnother(t *testing.T) {
+	s := storeAt(t, Level)
+	results := leafResults(fine(t, s, 0, opCommand(txnOp(uniqueOp("u", "", "", false), deleteUniqueOp("u")))))
+	do(t, s, uniqueOp("other", "", "", false))
+	refused(t, s, 0, trivetpb.Code_NOT_FOUND, opCommand(jobOp(trivetpb.JobOp_DELETE, "q", string(results[0].GetJob().Id), "")))
+}
+
+func TestAJobDeletedInFlightCanBeRetriedOnceItsPayloadIsBack(t *testing.T) {
+	for _, level := range []uint64{levelCancel - 1, Level} {
+		s := storeAt(t, level)
+		do(t, s, groupOp("g", "payload", 0))
+		id := string(receiveAll(t, s, 0)[0].Id)
+		do(t, s, jobOp(trivetpb.JobOp_DELETE, "q", id, ""))
+		do(t, s, putOp("queues/q/data/"+id, "payload"))
+		fine(t, s, 0, opCommand(jobOp(trivetpb.JobOp_RETRY, "q", id, "")))
+		require.Len(t, receiveAll(t, s, 0), 1)
+	}
+}

@@ -64,10 +64,13 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		j.id = queuekey.NewID(a.revision+1, a.enqueued)
 		a.enqueued++
 	}
-	enqueued.Id = []byte(j.id)
-	if a.planned.withhold(unique, j.id) {
+	if a.planned.get(unique).left > 0 {
+		// The transaction may write nothing and leave its revision to the next one, so use a sequence that no job reaches.
+		enqueued.Id = []byte(queuekey.NewID(a.revision+1, 1<<63|a.enqueued))
+		a.planned.withhold(unique, string(enqueued.Id))
 		return nil
 	}
+	enqueued.Id = []byte(j.id)
 	if p := a.setPart(j, partData, owned(op.Value), 0); p != nil {
 		return p
 	}
