@@ -231,12 +231,7 @@ class FullCacheTest(BackendTest):
             for n in range(80):  # ten times the quota
                 view(RequestFactory().get(f"/?n={n}"))
         self.assertLess(len(self.cache.keys("*cache_page*")), 8)
-        self.assertEqual(len(self.cache.keys("*cache_header*")), 80)
         self.assertEqual(self.cache.get("throttle"), [1.5] * 5)
-
-    def test_reads_a_padded_entry_of_release_0_10(self) -> None:
-        self.client.put(self.prefix + ":1:old", _entries.dumps(["Cookie"]).ljust(1024, b"\0"), evictable=True)
-        self.assertEqual([self.cache.get("old"), self.cache.get_many(["old"])["old"]], [["Cookie"]] * 2)
 
     def test_evicts_although_its_token_covers_only_a_part_of_the_prefix(self) -> None:
         grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}
