@@ -50,7 +50,7 @@ func TestEveryGuaranteeNamesItsTests(t *testing.T) {
 		require.True(t, slices.ContainsFunc(names, func(name string) bool {
 			return !strings.Contains(string(tests), "func "+name+"(t *testing.T) {\n\tlongtest.Skip(t)")
 		}), "make test skips every test of%s", row[0])
-		if name := strings.Trim(row[2], " `"); name != "" {
+		for name := range strings.FieldsFuncSeq(row[2], func(r rune) bool { return strings.ContainsRune(" `,", r) }) {
 			require.True(t, strings.Contains(string(mutants), `"`+name+" "), "there is no mutant %s", name)
 		}
 	}
