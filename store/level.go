@@ -179,7 +179,7 @@ func formatOf(level uint64) uint32 {
 	case level < LevelRealTime:
 		return 9 // 9 added evictable keys
 	}
-	return 10 // 10 added the real-time deadlines of TTLs
+	return 10 // 10 added the real-time deadlines of TTLs, and the last reads of evictable keys
 }
 
 // Level returns the state's feature level. It does not wait for an entry that is being applied.
