@@ -38,7 +38,7 @@ func (c *Clocks) Observe(id string, wall time.Time, roundTrip time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, old := time.Now(), c.readings[id]
-	if estimate, valid := old.at(now); valid && now.Sub(old.arrived) < maxAge/2 && estimate.After(wall) && estimate.Sub(wall) <= roundTrip {
+	if estimate, valid := old.at(now); valid && !old.doubted && now.Sub(old.arrived) < maxAge/2 && estimate.After(wall) && estimate.Sub(wall) <= roundTrip {
 		return // keep the old reading: the new one is earlier only because its response was delayed
 	}
 	if c.readings == nil {

@@ -83,3 +83,16 @@ func TestReadingsFromBeforeAFreezeDoNotLowerTheLatestTime(t *testing.T) {
 		require.EqualValues(t, time.Now().Add(time.Hour).UnixMilli(), latest)
 	})
 }
+
+func TestAClockThatJumpsAheadIsOutvotedByTheNextProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const roundTrip = 2 * time.Millisecond
+		var c Clocks
+		c.Observe("b", time.Now(), roundTrip)
+		c.Observe("c", time.Now(), 0)
+		c.Observe("c", time.Now().Add(time.Hour), 0)
+		c.Observe("b", time.Now().Add(-roundTrip/2), roundTrip)
+		_, latest := c.Read([]string{"a", "b", "c"}, "a", time.Now())
+		require.LessOrEqual(t, latest, uint64(time.Now().Add(roundTrip).UnixMilli()))
+	})
+}
