@@ -36,6 +36,7 @@ func TestMain(m *testing.M) {
 // immediately.
 type soloNode struct {
 	unixMS uint64 // the Unix time of its entries
+	slowMS uint64 // how far the majority's time in WallTime is behind unixMS
 	data   *store.Store
 
 	mu    sync.Mutex
@@ -217,7 +218,7 @@ func (n *soloNode) stop() {
 
 func (n *soloNode) Lagging() bool { return n.lagging.Load() }
 func (n *soloNode) WallTime() store.WallTime {
-	return store.WallTime{MajorityMS: n.unixMS, LatestMS: n.unixMS}
+	return store.WallTime{MajorityMS: n.unixMS - n.slowMS, LatestMS: n.unixMS}
 }
 func (n *soloNode) Impaired() bool      { return n.impaired.Load() }
 func (n *soloNode) ReachesLeader() bool { return !n.leaderless.Load() }

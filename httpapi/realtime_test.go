@@ -35,6 +35,19 @@ func TestResponsesReportTheEarlierDeadlineOfATTL(t *testing.T) {
 	require.Equal(t, "60000", d.do("GET", "/v1/kv/limited", "").header.Get("Trivet-Remaining"))
 }
 
+// While a voter is down, the majority's time is that of the slower clock.
+func TestASlowClockDoesNotShortenTheTTLsOfAnExport(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.node.unixMS, d.node.slowMS = testDeadlineMS, 3_600_000
+	d.node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
+		return raftnode.Proof{Consistency: o.Consistency, Proven: true, Time: d.node.WallTime()}, nil
+	}
+	d.expect("PUT /v1/kv/real?ttl=1m", "", 201, "")
+	d.expect("PUT /v1/kv/pausing?ttl=1m&ttl_pauses=true", "", 201, "")
+	lines := d.do("GET", "/v1/kv?prefix=&expiry=true", "", "Accept: application/x-ndjson").body
+	require.Equal(t, 2, strings.Count(lines, `"expires_at":"2030-01-01T00:01:00Z"`), lines)
+}
+
 func TestAReadWaitsForTheClocksOnlyIfItsKeyMayHaveExpired(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.node.unixMS = testDeadlineMS

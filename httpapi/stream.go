@@ -23,7 +23,7 @@ import (
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
 func streamRange(c *call, v *store.View, rq *request.Range) {
-	opened, openedMS := time.Now(), c.srv.gate.NowMS()
+	opened, openedMS := time.Now(), c.srv.gate.LatestMS()
 	c.header()
 	c.setNumber("Trivet-Items", rq.Lines(v))
 	c.set("Content-Type", media.NDJSON)

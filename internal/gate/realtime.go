@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -46,7 +47,7 @@ func (g *Gate) hasRealTime(ctx context.Context) bool {
 	data := g.node.Store()
 	has := func() bool { return data.Level() >= store.LevelRealTime }
 	if !has() && data.KnownLevel() >= store.LevelRealTime && data.ClockMS() < uint64(firstRaiseWait.Milliseconds()) {
-		ctx, cancel := context.WithTimeout(ctx, firstRaiseWait)
+		ctx, cancel := context.WithDeadline(ctx, g.firstRaiseBy())
 		defer cancel()
 		await(ctx, has)
 	}
@@ -73,6 +74,12 @@ func (g *Gate) NowMS() uint64 {
 		return now
 	}
 	return uint64(time.Now().UnixMilli())
+}
+
+// LatestMS returns the latest Unix time that a correct clock could show or, without an estimate, the time of this
+// member's clock. A deadline that is counted from it is not early.
+func (g *Gate) LatestMS() uint64 {
+	return cmp.Or(g.node.WallTime().LatestMS, uint64(time.Now().UnixMilli()))
 }
 
 // Lease is like store.Store.Lease, but the remaining time of a real-time TTL is that of its earlier deadline.
