@@ -106,6 +106,24 @@ func TestAnOverdueKeyGivesUpItsUniqueValue(t *testing.T) {
 	require.Nil(t, results[1].Problem)
 }
 
+func TestACheckDoesNotCountAnOverdueKeyDuringABacklog(t *testing.T) {
+	s := storeAt(t, LevelRealTime)
+	addRealTTLs(t, s, 5000, exactly(1000))
+	atWall(t, s, 0, exactly(2000), realCommand(putFor("user/a", 60_000)))
+	v, err := s.View(0)
+	require.NoError(t, err)
+	defer v.Close()
+	check, _ := v.Observe(PrefixRange([]byte("user/")), nil)
+	holds := func(unixMS uint64) bool {
+		result := atWall(t, s, 0, exactly(unixMS), opCommand(ifOp(check)))[0]
+		require.Nil(t, result.Problem)
+		return result.GetTxn().GetSucceeded()
+	}
+	require.True(t, holds(61_999))
+	require.False(t, holds(62_000))
+	require.True(t, s.MayBeOverdue(exactly(61_000)), "the backlog remains")
+}
+
 func TestTheTTLsOfQueuesAndPoolsOnlyPause(t *testing.T) {
 	s := storeAt(t, LevelRealTime)
 	for _, op := range []*trivetpb.Op{
