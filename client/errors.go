@@ -341,6 +341,9 @@ func (a attemptError) Error() string        { return a.e.Error() }
 func (a attemptError) Is(target error) bool { return target != ErrUnknown && a.e.Is(target) }
 func (a attemptError) Unwrap() []error      { return a.e.causes }
 
+// As lets a caller who unwraps a timeout read the code of the last attempt.
+func (a attemptError) As(target any) bool { return errors.As(a.e, target) }
+
 // foreignError wraps the cause of a call's context, or a transport's error, which may contain that cause. The
 // cause can be the error of another call, as with errgroup, so a foreignError never matches the verdicts. It still
 // matches everything else, such as ErrLockLost or the caller's own errors. It has no Unwrap, which would bypass Is.

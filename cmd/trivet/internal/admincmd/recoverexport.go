@@ -20,7 +20,7 @@ func newRecoverExport() *cobra.Command {
 Lines for trivet load. The member stays in its cluster. Use this if no member
 can run with its state, even after trivet recover.
 
-A key keeps its fixed expiry time or remaining TTL. Locks, pools and their
+A key keeps its deadline, or the rest of a TTL that pauses. Locks, pools and their
 keys are left out, as are indexes, quotas and API tokens.
 
 The output is complete only if the exit status is 0.`,

@@ -46,7 +46,7 @@ gap there, the command fails and shows the last state that it can restore. If a
 wrong clock makes the time ambiguous, it fails and lists the choices.
 
 With --prefix and -o, write only the keys with that prefix, as JSON Lines for
-trivet load. They keep their fixed expiry time or remaining TTL. The keys of
+trivet load. They keep their deadline, or the rest of a TTL that pauses. Keys of
 locks and pools are left out. The exit status is 1 if there are no keys.
 
 If the target has several histories, the command loads each to show its start,

@@ -29,7 +29,8 @@ lock is held (see trivet lock).
 
 --ttl deletes the key after 1s to ten years unless it is overwritten first.
 It runs in real time; --ttl-pauses stops it during an outage and in a backup, as
-a heartbeat needs. --expires-at deletes the key at a fixed time.
+a heartbeat needs. --expires-at deletes the key at a fixed time. With both, the
+earlier one applies, until a touch restarts the TTL.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
 --evictable marks a cache entry, which the cluster deletes when it needs room.
@@ -53,7 +54,9 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 	cli.NotFromEnv(cmd, "ttl-pauses")
 	cmd.Flags().Uint64Var(&lease, "lease", 0, "attach the key to this lease")
 	cmd.Flags().StringVar(&expiresAt, "expires-at", "", "delete the key at this RFC 3339 `time`")
-	cmd.MarkFlagsMutuallyExclusive("ttl", "lease", "expires-at")
+	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
+	cmd.MarkFlagsMutuallyExclusive("lease", "expires-at")
+	cmd.MarkFlagsMutuallyExclusive("ttl-pauses", "expires-at")
 	cmd.Flags().BoolVar(&keepLease, "keep-lease", false, "preserve the TTL or lease of the key, which must exist")
 	for _, other := range []string{"ttl", "lease", "expires-at", "if-absent"} {
 		cmd.MarkFlagsMutuallyExclusive("keep-lease", other)
@@ -89,7 +92,11 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 			if deadline.Before(time.Now()) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: warning: --expires-at is in the past, so the key expires immediately")
 			}
-			options = append(options, client.WithExpiresAt(deadline))
+			if cmd.Flags().Changed("ttl") {
+				options = append(options, client.WithTTLUntil(ttl, deadline))
+			} else {
+				options = append(options, client.WithExpiresAt(deadline))
+			}
 		}
 		if keepLease {
 			options = append(options, client.KeepLease())

@@ -52,24 +52,31 @@ func (l *fileLoad) checkConnection(ctx context.Context) error {
 	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
 }
 
-// checkLevel fails if the input has keys that the cluster refuses until its upgrade is finalized. Every member that
-// responds must report the hold, because one may not have applied its end yet.
+// checkLevel fails if the input has keys that the cluster refuses until its upgrade is complete. Members do not report
+// the level, so it sends such a key in a transaction whose condition is never true. Other errors are left to the load.
 func (l *fileLoad) checkLevel(ctx context.Context) error {
-	if !l.hasRunningTTLs {
+	if l.runningTTLKey == "" {
 		return nil
 	}
-	var hold uint64
-	for _, endpoint := range l.source.Endpoints {
-		if status, err := l.c.Status(ctx, endpoint); err == nil {
-			if hold = status.HoldLevel; hold == 0 || hold >= store.LevelRealTime {
-				return nil
-			}
-		}
+	probe := func(wait time.Duration, expiry client.OpPutOption) error {
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		key := l.runningTTLKey
+		_, err := l.c.Txn().If(client.Absent(key), client.Exists(key)).Then(client.OpPut(key, nil, expiry)).Commit(ctx)
+		return err
 	}
-	if hold == 0 {
-		return nil
+	// The client retries a refusal until the deadline, so only a cluster that is slow to respond gets the long one.
+	const short, long = time.Second, 10 * time.Second
+	both := client.WithTTLUntil(time.Hour, time.Now().Add(time.Hour))
+	err := probe(short, both)
+	if errors.Is(err, context.DeadlineExceeded) && !needsUpgrade(err) {
+		err = probe(long, both)
 	}
-	return cli.Failf(cli.ExitUnserved, "%s has real-time TTLs, which need feature level %d, but the cluster holds level %d: run trivet cluster finalize first; nothing was written", l.log.name, store.LevelRealTime, hold)
+	// To a member of 0.10, two deadlines are a bad request.
+	if needsUpgrade(err) || errors.Is(err, client.ErrBadRequest) && probe(long, client.WithTTL(time.Hour)) == nil {
+		return cli.Failf(cli.ExitUnserved, "%s has real-time TTLs, which need feature level %d: upgrade all members, and run trivet cluster finalize if the level is held; nothing was written", l.log.name, store.LevelRealTime)
+	}
+	return nil
 }
 
 // checkAndRewind validates a file and prepares it for the second pass.
@@ -115,7 +122,9 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		if len(checked.preview) < previewRows {
 			checked.preview = append(checked.preview, p)
 		}
-		l.hasRunningTTLs = l.hasRunningTTLs || p.HasRunningTTL()
+		if l.runningTTLKey == "" && p.HasRunningTTL() {
+			l.runningTTLKey = string(p.Key)
+		}
 		record = appendPair(record[:0], p)
 		l.converted.add(record)
 		return l.rememberKey(position, p)

@@ -80,8 +80,8 @@ type fileLoad struct {
 	hasJobs bool
 	// omittedReceipts lists the keys taken/ID that are left out. A key may be listed once for each pass.
 	omittedReceipts []string
-	// hasRunningTTLs is set if the first pass has found a pair with both deadlines.
-	hasRunningTTLs bool
+	// runningTTLKey is the first key with both deadlines that the first pass has found, or empty.
+	runningTTLKey string
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool
 	// streamFailed is set once a stream of TTLs has failed, so that later groups do not wait for one.
