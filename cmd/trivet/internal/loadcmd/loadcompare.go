@@ -143,7 +143,8 @@ func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differen
 		switch {
 		case err != nil, l.leavesOutLeased(p):
 			return err
-		case it != nil && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it) && !(l.renewsTTLs && hasRunDown(p, it)):
+		case it != nil && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it) &&
+			!l.lacksPause(p, it.Deadline) && !(l.renewsTTLs && hasRunDown(p, it)):
 			result.equal++
 		case it != nil && expired:
 			return report(keyExtra, p.Key, change{revision: it.ModRevision})

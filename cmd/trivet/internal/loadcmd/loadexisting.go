@@ -55,7 +55,7 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 	case errors.Is(err, client.ErrPermissionDenied): // the lease was granted to another token
 	case err != nil:
 		return err
-	case lease.Lock != "", lease.Pool != "":
+	case lease.Lock != "", lease.Pool != "", l.lacksPause(p, lease.Deadline):
 	case !lease.ExpiresAt.IsZero():
 		if p.TTL == 0 && lease.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond {
 			return nil
@@ -82,6 +82,11 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 	return errDiffers
 }
 
+// lacksPause reports whether --ttl-pauses applies to a pair whose key has a deadline in real time, which a touch keeps.
+func (l *fileLoad) lacksPause(p kvfile.Pair, deadline time.Time) bool {
+	return l.ttlPauses && p.TTL > 0 && !p.RealTime && !deadline.IsZero()
+}
+
 // renewTogether restarts TTLs in one transaction, and reports which pairs need no reconcile. It saves a request for
 // each lease if the keys are neighbors in the cluster, as those of a sorted file are. gets has the key of each pair.
 func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets []client.OpResult) (renewed []bool) {
@@ -102,7 +107,7 @@ func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets 
 	defer cancel()
 	err := stream.Each(streaming, func(it connect.StreamedItem) error {
 		i, ok := candidates[it.Lease]
-		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] {
+		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] && !l.lacksPause(group[i], it.Deadline) {
 			txn.If(client.Unchanged(gets[i].Get.Item)).Then(client.OpTouch(string(group[i].Key)))
 			renewed[i] = true
 			touches++
