@@ -9,6 +9,7 @@ import (
 	"hash/maphash"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -122,7 +123,8 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		if len(checked.preview) < previewRows {
 			checked.preview = append(checked.preview, p)
 		}
-		if l.runningTTLKey == "" && p.HasRunningTTL() {
+		isManaged := func(prefix string) bool { return bytes.HasPrefix(p.Key, []byte(prefix)) }
+		if l.runningTTLKey == "" && p.HasRunningTTL() && !slices.ContainsFunc(managedPrefixes, isManaged) {
 			l.runningTTLKey = string(p.Key)
 		}
 		record = appendPair(record[:0], p)

@@ -80,7 +80,8 @@ type fileLoad struct {
 	hasJobs bool
 	// omittedReceipts lists the keys taken/ID that are left out. A key may be listed once for each pass.
 	omittedReceipts []string
-	// runningTTLKey is the first key with both deadlines that the first pass has found, or empty.
+	// runningTTLKey is the first key with both deadlines that the first pass has found, or empty. It is
+	// under none of managedPrefixes, whose keys cannot have both at any level.
 	runningTTLKey string
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool

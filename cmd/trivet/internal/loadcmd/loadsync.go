@@ -15,6 +15,9 @@ import (
 	"trivet/internal/queuekey"
 )
 
+// managedPrefixes cover the keys of queues and pools.
+var managedPrefixes = []string{queuekey.Prefix, "pools/"}
+
 // syncPrefix returns the prefix that --sync may change. It is never inferred from the input.
 func (l *fileLoad) syncPrefix() (string, error) {
 	prefix, err := l.statedPrefix()
@@ -24,7 +27,7 @@ func (l *fileLoad) syncPrefix() (string, error) {
 	if prefix == "" {
 		return "", cli.Failf(cli.ExitUsage, "--sync deletes the keys that the input lacks, so it needs a prefix: pass --prefix, or begin --key with one")
 	}
-	for _, managed := range []string{queuekey.Prefix, "pools/"} {
+	for _, managed := range managedPrefixes {
 		if strings.HasPrefix(prefix, managed) || strings.HasPrefix(managed, prefix) {
 			return "", cli.Failf(cli.ExitUsage, "--sync cannot change the prefix %q, because the cluster manages the keys under %s", prefix, managed)
 		}
