@@ -5,7 +5,7 @@ import sys
 import unittest
 
 PRELUDE = """
-import asyncio, os, sys, threading, uuid
+import asyncio, contextlib, os, sys, threading, uuid
 from trivet import AsyncClient, Client
 name, client, stop = str(uuid.uuid4()), Client(), threading.Event()
 
@@ -50,8 +50,15 @@ settings.configure(CACHES={"default": {"BACKEND": "trivet.django.cache.TrivetCac
 with cache.lock(name, timeout=60) as lock:
     fork()
     print(lock.owned())
+lock = cache.lock(name, timeout=60)
+with contextlib.ExitStack() as stack:
+    lock.acquire()
+    stack.push(lock)
+    fork()
+    print(lock.owned())
+print(lock.locked())
 """
-        self.assertEqual(self.output(program), ["child 7", "True"])
+        self.assertEqual(self.output(program), ["child 7", "True", "child 7", "True", "False"])
 
     def test_a_child_stops_the_renewals_that_it_inherits(self):
         program = """

@@ -64,7 +64,7 @@ class CacheLock:
             if not blocking or time.monotonic() + sleep > deadline:
                 return False
             time.sleep(sleep)
-        self._holder.token = token
+        self._holder.token, self._holder.pid = token, os.getpid()
         return True
 
     def release(self) -> None:
@@ -94,11 +94,11 @@ class CacheLock:
     def __enter__(self) -> "CacheLock":
         if not self.acquire():
             raise LockError("the lock is held, and was not released in time")
-        self._holder.pid = os.getpid()
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._holder.pid == os.getpid():  # a forked child leaves the block too, but does not hold the lock
+        # A forked child leaves the block too, but does not hold the lock.
+        if self._token() is None or self._holder.pid == os.getpid():
             self.release()
 
     def _token(self) -> str | None:
