@@ -50,7 +50,7 @@
 //	raftconf         members and their data directories in Raft configurations
 //	raftlog          raft's log messages, written through slog
 //	health           whether a member is much slower than a quorum
-//	wallclock        the time that a majority of voters has reached
+//	wallclock        bounds on the time, from the voters' clocks
 //	cpu              yielding before a batch is closed
 //	memdisk, memnet  a disk and a network in virtual time, for tests
 //

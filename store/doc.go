@@ -16,9 +16,9 @@
 //   - Readers and watchers never block the writer for long. Point reads take a brief read lock, and everything
 //     else uses a copy-on-write View.
 //   - Stored bytes are immutable. Returned bytes share that memory and must not be modified.
-//   - Time is the replicated clock in each entry. A TTL does not expire until an Expire command is applied;
-//     NextDeadline tells the leader when to propose one. expires_at and run_at follow the entry's Unix time
-//     instead (dated.go), and a real-time TTL follows both (realtime.go).
+//   - Time is the replicated clock in each entry. Its deadlines take effect only in an Expire command;
+//     NextDeadline tells the leader when to propose one. expires_at and run_at follow the Unix time of any
+//     entry instead (dated.go), and a real-time TTL has a deadline of each kind (realtime.go).
 //   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
 //     anything.
 //   - Every table is bounded. A full table rejects new requests. Only keys that are marked as evictable are evicted.

@@ -174,7 +174,7 @@ export class Trivet {
   }
 
   /**
-   * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if this creates the key.
+   * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if the key is new or has no expiry.
    * The value is a bigint beyond ±(2^53 - 1). Its type allows for that if the delta is a bigint.
    * @template {t.Integer} [D=number]
    * @param {string} key
