@@ -110,6 +110,8 @@ func TestAJobIsReplacedAndDeletedByItsUniqueKey(t *testing.T) {
 	require.Equal(t, "new", string(job.Value()))
 	require.Equal(t, &client.DeleteUniqueResult{Running: true}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
 	require.NoError(t, job.Release(ctx))
+	require.Equal(t, &client.DeleteUniqueResult{}, commit(q.OpDeleteUnique("b1")).DeleteUnique, "the canceled job ended with its attempt")
+	commit(q.OpEnqueue([]byte("next"), client.Unique("b1")))
 	require.Equal(t, &client.DeleteUniqueResult{Deleted: true}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
 	require.Equal(t, &client.DeleteUniqueResult{}, commit(q.OpDeleteUnique("b1")).DeleteUnique)
 }
