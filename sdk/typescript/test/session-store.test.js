@@ -199,8 +199,10 @@ describe('the session store', { timeout: 120_000 }, () => {
       store.touch('a', loaded[4]),
     ]);
     const codes = results.map(({ reason }) => reason?.code);
-    assert.deepEqual(codes, [undefined, undefined, 'too_large', undefined, undefined]);
-    assert.deepEqual([(await store.get('a')).n, (await trivet.get(`${prefix}a`)).remaining > 60_000], [1, true]);
+    // If the member stalls, the client repeats the large save, and cannot tell that every attempt was refused.
+    const [code, n] = results[2].reason.outcome === 'unknown' ? ['too_large', 0] : [undefined, 1];
+    assert.deepEqual(codes, [undefined, code, 'too_large', undefined, undefined]);
+    assert.deepEqual([(await store.get('a')).n, (await trivet.get(`${prefix}a`)).remaining > 60_000], [n, true]);
   });
 
   test('sends no older save after one that may have been applied', async (t) => {
