@@ -201,7 +201,7 @@ func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 	require.Contains(t, stderr, `the history lacks the expiry of "b"`)
 	rows, stderr := s.must(loadcmd.NewExport(), "", "--revision", at, "--leased", "--format", "csv")
 	require.NotContains(t, rows, "new")
-	require.Regexp(t, `\n"a",".+","'=1","1h0m0s"\s+"b",,"'=1",\s+"c",".+","'=1","1h0m0s"\s+$`, rows)
+	require.Regexp(t, `\n"a",".+","'=1","1h0m0s real-time"\s+"b",,"'=1",\s+"c",".+","'=1","1h0m0s real-time"\s+$`, rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key ")
 	require.Contains(t, stderr, "exported 3 rows at revision "+at)
 
