@@ -2,8 +2,10 @@ package raftnode
 
 import (
 	"math"
+	"slices"
 	"time"
 
+	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
@@ -53,7 +55,14 @@ func (n *Node) runClock() {
 	var pace stepPace
 	for {
 		wait := make(<-chan time.Time)
+		frozenMS := n.clocks.NextFreeze()
+		if frozenMS != 0 {
+			n.wakeClock() // the time stands still until the next round
+		}
 		if lead := n.proposer.Leading(); lead != nil {
+			if frozenMS != 0 {
+				n.extendTTLs(lead, frozenMS)
+			}
 			ms := n.untilTick(lead)
 			if ms == 0 {
 				if n.tick(lead, &pace) {
@@ -69,6 +78,30 @@ func (n *Node) runClock() {
 		case <-wait:
 		case <-n.clockWake:
 		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// extendTTLs corrects the real-time TTLs that may have started after this host was frozen, at sinceMS or later, and
+// before a probe showed that. Their deadlines are early by the length of the pause.
+func (n *Node) extendTTLs(lead *groupcommit.Leadership, sinceMS uint64) {
+	extend := func(ids []uint64) bool {
+		command := &trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{Extend: ids}}}
+		encoded, _ := command.MarshalVT() // cannot fail
+		return n.awaitProposed(n.proposer.ProposeExpire(lead, encoded))
+	}
+	if n.store.Level() < store.LevelRealTime || !extend(nil) { // the view must include the entries that are in flight
+		return
+	}
+	view, err := n.store.View(0)
+	if err != nil {
+		return // a restore is replacing the state
+	}
+	ids := view.TTLsSince(sinceMS)
+	view.Close()
+	for some := range slices.Chunk(ids, store.MaxExtended) {
+		if !extend(some) {
 			return
 		}
 	}

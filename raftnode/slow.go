@@ -161,8 +161,9 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 		if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
 			n.health.Probed(id, time.Since(began), reply.GetHealth())
 		}
-		if wall := reply.GetHealth().GetUnixMicros(); wall != 0 && time.Since(began) < n.cfg.Timing.RPC {
-			n.clocks.Observe(id, time.UnixMicro(wall), time.Since(began))
+		if wall := reply.GetHealth().GetUnixMicros(); wall != 0 && time.Since(began) < n.cfg.Timing.RPC &&
+			n.clocks.Observe(id, time.UnixMicro(wall), time.Since(began)) {
+			n.wakeClock()
 		}
 		interval := n.cfg.Timing.Heartbeat
 		if reply.GetHealth() != nil && n.health.ProbeOften() {

@@ -123,3 +123,51 @@ func TestEntriesHaveNoLatestTimeBelowTheLevel(t *testing.T) {
 		require.Zero(s.t, latest.Load())
 	})
 }
+
+// To a leader whose host was frozen, and whose clocks did not count the pause, all other clocks seem to jump ahead.
+func TestATTLThatAFrozenLeaderStartsAfterItsPauseLastsInFull(t *testing.T) {
+	const ttl, keys = 10 * time.Second, 2*store.MaxExtended + 1
+	for _, pause := range []time.Duration{200 * time.Millisecond, time.Hour} {
+		for _, voterDown := range []bool{false, true} {
+			t.Run(fmt.Sprint(pause, " voterDown=", voterDown), func(t *testing.T) {
+				var frozen atomic.Value // the ID of the member that has missed the pause
+				runSim(t, 3, func(cfg *Config) {
+					cfg.clockSkew = func() time.Duration {
+						if id := frozen.Load(); id != nil && id != cfg.ID {
+							return pause
+						}
+						return 0
+					}
+				}, func(s *sim) {
+					leader := s.leader()
+					s.awaitLevel(leader, store.Level)
+					if voterDown {
+						s.crash(s.followers()[0].cfg.ID)
+					}
+					require.Nil(s.t, simDo(s.t, leader, realTimePut("before", time.Minute), time.Second).Problem)
+					time.Sleep(time.Second) // virtual
+					var puts []*trivetpb.Command
+					for i := range keys {
+						puts = append(puts, realTimePut(fmt.Sprint("after/", i), ttl))
+					}
+					frozen.Store(leader.cfg.ID)
+					deadline := time.Now().Add(ttl)
+					_, err := leader.Propose(s.t.Context(), puts)
+					require.NoError(s.t, err)
+					time.Sleep(time.Second)
+					frozen.Store("") // its clock is corrected
+
+					time.Sleep(time.Until(deadline) - 2*time.Millisecond)
+					_, found, _ := leader.store.Get([]byte("before"))
+					require.Equal(s.t, pause < time.Minute, found, "the pause counts against an earlier TTL")
+					for _, put := range puts {
+						_, found, _ := leader.store.Get(put.GetOp().GetPut().Key)
+						require.True(s.t, found, "it expired early")
+					}
+					time.Sleep(100 * time.Millisecond)
+					require.EqualValues(s.t, map[bool]int{true: 1}[found], leader.store.Stats().Keys, "they expired late")
+				})
+			})
+		}
+	}
+}

@@ -14,8 +14,8 @@ import (
 // The deadline counts from WallTime.LatestMS and is compared with WallTime.MajorityMS, so a minority of wrong
 // clocks can only delay it. The deadline on the replicated clock limits that delay.
 //
-// A TTL that starts while the time is unknown gets a provisional deadline, which is never too early. Later
-// entries settle it, a bounded number in each.
+// A TTL that starts while the time is unknown gets a provisional deadline, from the latest clock of which the
+// leader has any reading. Later entries settle it, a bounded number in each.
 
 // WallTime is what a leader knows of the voters' wall clocks, in Unix milliseconds.
 type WallTime struct {
@@ -129,9 +129,41 @@ func (a *applier) settleUntil(until uint64) {
 		old, _ := a.leases.get(id)
 		a.meter(deadlineWork + old.restartWork())
 		l := old
-		l.realMS, l.provisional = min(l.realMS, a.latestMS+a.remaining(l.deadlineMS)+1), false // +1 for the clock's rounding
+		l.realMS, l.provisional = min(l.realMS, a.realDeadline(l)), false
 		a.replaceRealTTL(id, old, l)
 	}
+}
+
+// MaxExtended is the most leases that one Expire command extends.
+const MaxExtended = 400
+
+// extend moves the real-time deadlines of TTLs to the time that they have left on the replicated clock, unless they
+// are later already. It skips the leases that have ended.
+func (a *applier) extend(ids []uint64) {
+	for _, id := range ids[:min(len(ids), MaxExtended)] {
+		if old, _ := a.leases.get(id); old.real() {
+			a.meter(deadlineWork + old.restartWork())
+			l := old
+			l.realMS = max(l.realMS, a.realDeadline(l))
+			a.replaceRealTTL(id, old, l)
+		}
+	}
+}
+
+// realDeadline returns the latest Unix time at which a lease can be due on the replicated clock, if that keeps running.
+func (a *applier) realDeadline(l lease) uint64 {
+	return a.latestMS + a.remaining(l.deadlineMS) + 1 // +1 for the clock's rounding
+}
+
+// TTLsSince returns the leases of the real-time TTLs that count from unixMS or later. It visits every lease.
+func (v *View) TTLsSince(unixMS uint64) (ids []uint64) {
+	btreeOf(v.rest.leases).Scan(func(id uint64, l lease) bool {
+		if l.real() && l.realMS >= unixMS+l.ttlMS {
+			ids = append(ids, id)
+		}
+		return true
+	})
+	return ids
 }
 
 // nextReal returns the earliest real-time deadline of a TTL, or never if there is none.

@@ -7303,7 +7303,10 @@ type Expire struct {
 	// build_keys makes the step of an index build smaller than the maximum, which 0 means. Only level 8 uses it.
 	BuildKeys uint32 `protobuf:"varint,1,opt,name=build_keys,json=buildKeys,proto3" json:"build_keys,omitempty"`
 	// work limits the command to less than the maximum, which 0 means. From level 9.
-	Work          uint32 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`
+	Work uint32 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`
+	// extend has the leases of real-time TTLs that may have started from too early a time, because the leader's host was
+	// frozen. Their real-time deadlines move to the time that they have left on the replicated clock. From level 13.
+	Extend        []uint64 `protobuf:"varint,3,rep,packed,name=extend,proto3" json:"extend,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7350,6 +7353,13 @@ func (x *Expire) GetWork() uint32 {
 		return x.Work
 	}
 	return 0
+}
+
+func (x *Expire) GetExtend() []uint64 {
+	if x != nil {
+		return x.Extend
+	}
+	return nil
 }
 
 // RestoreChunk stages a part of a snapshot file. offset 0 begins the upload.
@@ -13347,11 +13357,12 @@ const file_trivet_proto_rawDesc = "" +
 	"limitBytes\x12\x1d\n" +
 	"\aindexes\x18\x03 \x01(\bH\x00R\aindexes\x88\x01\x01B\n" +
 	"\n" +
-	"\b_indexes\";\n" +
+	"\b_indexes\"S\n" +
 	"\x06Expire\x12\x1d\n" +
 	"\n" +
 	"build_keys\x18\x01 \x01(\rR\tbuildKeys\x12\x12\n" +
-	"\x04work\x18\x02 \x01(\rR\x04work\"R\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\x12\x16\n" +
+	"\x06extend\x18\x03 \x03(\x04R\x06extend\"R\n" +
 	"\fRestoreChunk\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
