@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"trivet/internal/trivetpb"
@@ -40,6 +41,23 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	out.oneof.Add = &out.add
 	result.Result = &out.oneof
 	return nil
+}
+
+// startTTLOfRefused is called after an operation has failed with OUT_OF_BOUNDS. If that was an addition with a TTL, and
+// its counter has no expiry, the counter gets the TTL all the same: otherwise it would refuse such additions for ever. A
+// transaction that fails changes nothing.
+func (a *applier) startTTLOfRefused(op *trivetpb.Op) {
+	add := op.GetAdd()
+	if add.GetTtlMs() == 0 || a.settings.Level < LevelRealTime {
+		return
+	}
+	c := a.table.Find(keyString(add.Key))
+	if v := c.Newest(); v.Live() && v.Lease() == 0 {
+		a.write(c.Key(), c, v.Bytes(), a.grantKeyTTL(c.Key(), lease{ttlMS: add.TtlMs}))
+		if cmp.Or(a.overQuotas(op), a.overLeases()) != nil {
+			a.undo()
+		}
+	}
 }
 
 // boundedSum returns n+delta. The lower bound restricts only decrements and the upper bound only increments, so

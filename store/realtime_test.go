@@ -139,7 +139,9 @@ func TestTheTTLsOfQueuesAndPoolsOnlyPause(t *testing.T) {
 func TestBelowTheLevelTTLsOnlyPause(t *testing.T) {
 	s, add, both := storeAt(t, LevelRealTime-1), addOp("n", 1), putFor("both", 5000)
 	add.GetAdd().TtlMs, both.GetPut().ExpiresAtMs = 5000, 9000
-	results := atWall(t, s, 0, exactly(1000), realCommand(putFor("k", 5000)), opCommand(putOp("n", "0")), realCommand(add), opCommand(both))
+	refused := addOp("n", 1)
+	refused.GetAdd().TtlMs, refused.GetAdd().Max = 5000, new(int64(0))
+	results := atWall(t, s, 0, exactly(1000), realCommand(putFor("k", 5000)), opCommand(putOp("n", "0")), realCommand(add), opCommand(both), realCommand(refused))
 	require.Equal(t, trivetpb.Code_BAD_REQUEST, results[3].Problem.GetCode())
 	require.EqualValues(t, 1, s.Stats().Leases)
 

@@ -66,7 +66,7 @@ func (m *ttlModel) command(r *rand.Rand, s *Store) (c *trivetpb.Command, deferre
 	key, ttlMS := fmt.Sprint("k", r.IntN(6)), 1000+r.Uint64N(4000)
 	old, live := m.keys[key]
 	put, doubt := putFor(key, ttlMS), m.inDoubt(key)
-	switch r.IntN(10) {
+	switch r.IntN(11) {
 	case 0:
 		m.keys[key] = modelTTL{}
 		return realCommand(putOp(key, "1")), false
@@ -86,6 +86,9 @@ func (m *ttlModel) command(r *rand.Rand, s *Store) (c *trivetpb.Command, deferre
 		return realCommand(put), false
 	case 5:
 		add := addOp(key, 1)
+		if r.IntN(2) == 0 {
+			add.GetAdd().Max = new(int64(1)) // which refuses the addition to any key that exists
+		}
 		if add.GetAdd().TtlMs = ttlMS; old.ttlMS == 0 {
 			m.start(key, ttlMS, true, 0)
 		}
@@ -97,6 +100,15 @@ func (m *ttlModel) command(r *rand.Rand, s *Store) (c *trivetpb.Command, deferre
 		return realCommand(touchFor(key, ttlMS)), doubt
 	case 7:
 		return realCommand(txnOp(touchFor(key, ttlMS), putFor("undone", ttlMS), touchOp("missing"))), doubt
+	case 8: // the leader suspects that it was frozen
+		if old.realMS != 0 {
+			old.realMS = max(old.realMS, m.wall.LatestMS+old.pausingMS-m.clockMS+1)
+			m.keys[key] = old
+		}
+		item, _, _ := s.Get([]byte(key))
+		c = expire()
+		c.GetExpire().Extend = []uint64{item.Lease}
+		return c, false
 	}
 	if old.ttlMS != 0 && !doubt {
 		m.start(key, old.ttlMS, old.realMS != 0, 0)
