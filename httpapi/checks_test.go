@@ -164,3 +164,17 @@ func TestChecksAndReplacementsNeedTheirPermissions(t *testing.T) {
 	d.expect("POST /v1/queues/q/jobs", `{"json":1,"unique":"u","replace":true}`, 403, "", token)
 	d.expect("POST /v1/txn", `{"then":[{"op":"delete_job","queue":"q","unique":"u"}]}`, 403, "", token)
 }
+
+func TestACheckedPageHasNoCountThatItsCheckDoesNotCover(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.node.put(t, "k/1", "", "k/2", "")
+	for _, query := range []string{"limit=1", "limit=5", "delimiter=/"} {
+		require.NotContains(t, d.expect("GET /v1/kv?prefix=k/&check=true&"+query, "", 200, `"check"`).body, `"count"`)
+	}
+	var page checkedPage
+	d.expect("GET /v1/kv?prefix=k/&check=true&limit=1", "", 200, "").loosely(t, &page)
+	d.expect("GET /v1/kv?prefix=k/&cursor="+page.Next, "", 200, `"count":2`)
+	d.expect("GET /v1/kv?prefix=k/&check=true&count_only=true", "", 200, `"count":2`).loosely(t, &page)
+	d.node.put(t, "k/3", "")
+	d.expect("POST /v1/txn", ifUnchanged(page.Check), 200, `"succeeded":false`)
+}

@@ -42,7 +42,9 @@ func (w *Writer) Page(v *store.View, rq *request.Range) {
 		appendList(w, "prefixes", prefixes)
 	}
 	count := rq.Count(v, items, next)
-	w.Buf.B = AppendNumber(w.Buf.B, `,"count":`, count)
+	if rq.HasCount() {
+		w.Buf.B = AppendNumber(w.Buf.B, `,"count":`, count)
+	}
 	if next != nil {
 		w.Buf.B = append(w.Buf.B, `,"next":"`...)
 		w.Buf.B = append(w.Buf.B, rq.NextCursor(v.Revision(), count, next)...)

@@ -212,11 +212,17 @@ func (rq *Range) NextCursor(revision, count uint64, position []byte) string {
 	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
 }
 
-// Count returns the number of keys in the whole range. items is the number on this page, and next
+// HasCount reports whether the page has a count. A page with a check has none, unless that is all that it has,
+// because the check would not cover it.
+func (rq *Range) HasCount() bool { return !rq.check || rq.CountOnly }
+
+// Count returns the number of keys in the whole range, or 0 unless HasCount. items is the number on this page, and next
 // is the position where the page ended, nil at the end of the range.
 func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
 	switch {
-	case rq.cursor != nil:
+	case !rq.HasCount():
+		return 0
+	case rq.cursor != nil && rq.cursor.count != 0: // the cursor of a checked page has none
 		return rq.cursor.count
 	case next == nil && rq.from == rq.Keys && rq.Delimiter == nil && !rq.CountOnly:
 		return uint64(items) // this page is the whole range
