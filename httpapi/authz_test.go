@@ -131,7 +131,7 @@ func TestForbiddenResponsesRevealNothingAboutUnreadableData(t *testing.T) {
 		for _, list := range []string{"indexes", "pools", "queues"} {
 			require.Contains(t, a.do("GET", "/v1/"+list, "", a.token).body, `"`+list+`":[]`)
 		}
-		// A connection stays on the fast path only as long as all its requests are eligible.
+		// A connection whose requests are all eligible never leaves the fast path.
 		fast, other := a.client, b.client
 		if seed%2 == 1 {
 			other = http2Client(t, 0)

@@ -26,6 +26,7 @@ func newListenServer(s *Server) *listen.Server {
 	return listen.New(listen.Config{
 		Handler:        s,
 		NewFastHandler: func(w *listen.FastConn) listen.FastHandler { return &fastHandler{srv: s, w: w} },
+		IsFast:         func(target string) bool { return s.router.findFast(target) != nil },
 		IsShort:        s.router.isShort,
 		ErrorResponse:  s.unparsedResponse,
 		Dropped:        s.metrics.http.refused.WithLabelValues(string(refusedCPU)).Inc,

@@ -18,8 +18,8 @@
 //
 // # Life of a request
 //
-// A connection (internal/listen) starts on the HTTP/1 fast path, which handles common key requests. At the
-// first other request it moves to net/http, which also serves all HTTP/2. Both lead to call.serve (server.go),
+// A connection (internal/listen) starts on the HTTP/1 fast path, which handles common key requests. For
+// any other request it moves to net/http, which also serves all HTTP/2. Both lead to call.serve (server.go),
 // which routes the request (routes.go), validates the query, rejects it if the member is draining or
 // overloaded, and runs the handler.
 //

@@ -51,7 +51,7 @@ var (
 // The fast path and net/http return the same status, headers and body.
 func TestFastPathMatchesNetHTTP(t *testing.T) {
 	long := strings.Repeat("v", 100<<10)
-	// stays: the connection is still on the fast path after the last request.
+	// stays: the fast path serves every request.
 	for name, row := range map[string]struct {
 		stays    bool
 		requests []string
@@ -86,6 +86,7 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		"clients that say more": {true, []string{
 			head("GET", "/v1/kv/a", nodeFetch...), head("GET", "/v1/kv/a", javaClient...), head("GET", "/v1/kv/a", telemetry...),
 			withBody("PUT", "/v1/kv/a", "1", "Sec-Fetch-Site: cross-site"), head("GET", "/v1/kv/a")}},
+		"probes":      {true, []string{head("GET", "/readyz"), head("GET", "/readyz?max_lag=x"), head("POST", "/readyz")}},
 		"blank lines": {true, []string{"\r\n" + withBody("PUT", "/v1/kv/a", "1"), "\n\r\n" + head("GET", "/v1/kv/a")}},
 
 		"another upgrade":        {false, []string{head("GET", "/v1/kv/a", "Connection: Upgrade, HTTP2-Settings", "Upgrade: websocket")}},
@@ -120,6 +121,7 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 			cfg := Config{MaxHeldBytes: 64 << 20, MaxDocumentBytes: 1 << 20}
 			fast, netHTTP := openDoor(t, node, cfg), openDoor(t, plain, cfg, withoutFastPath)
 			a, b := fast.dial(), netHTTP.dial()
+			stayed := true
 			for i, request := range row.requests {
 				a.send(request)
 				b.send(request)
@@ -133,8 +135,9 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 				got.header.Del("Date")
 				want.header.Del("Date")
 				require.Equal(t, want, got, "request %d", i)
+				stayed = stayed && fast.fast() == 1
 			}
-			require.Equal(t, row.stays, fast.fast() == 1)
+			require.Equal(t, row.stays, stayed)
 			require.Zero(t, netHTTP.fast())
 			// Requests that are pipelined in one write all get responses.
 			c := fast.dial()

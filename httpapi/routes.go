@@ -269,7 +269,7 @@ func (s *Server) resources() []*resource {
 		{path: "/livez", alwaysServed: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.livez, nil, needsNothing},
 		}},
-		{path: "/readyz", alwaysServed: true, anyHost: true, methods: map[string]method{
+		{path: "/readyz", fast: true, alwaysServed: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.readyz, []string{"max_lag"}, needsNothing},
 		}},
 		{path: "/metrics", alwaysServed: true, methods: map[string]method{

@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"io"
 	"net"
 	"net/http"
 	"sync"
@@ -31,6 +32,7 @@ type Conn struct {
 	leftover []byte
 	// framing parses what net/http reads.
 	framing framing
+	back    fastReturn
 	// responding is set from the start of a handler until its response is written, so that Write can
 	// tell the handler's bytes from net/http's own responses. Only the goroutine that serves the
 	// connection uses it. Over HTTP/2 it is never set.
@@ -71,10 +73,15 @@ func (c *Conn) Chunked() bool { return c.framing.chunked.Load() }
 func (c *Conn) Ambiguous() bool { return c.framing.ambiguous.Load() }
 
 // Read returns the leftover bytes first, and then reads from the connection. It removes blank lines before a
-// request, which a server should ignore but net/http would reject.
+// request, which a server should ignore but net/http would reject. It returns io.EOF if the connection moves
+// back to the fast path.
 func (c *Conn) Read(p []byte) (int, error) {
 	for {
+		mayReturn := c.mayReturn()
 		n, err := c.readNext(p)
+		if mayReturn && err == nil && c.beginReturn(p[:n]) {
+			return 0, io.EOF
+		}
 		if n = len(c.framing.follow(p[:n])); n > 0 || err != nil || len(p) == 0 {
 			return n, err
 		}
@@ -93,8 +100,11 @@ func (c *Conn) readNext(p []byte) (int, error) {
 }
 
 // Close closes the connection and frees its slot. In the middle of a request body it first lingers (linger.go),
-// unless the server is stopping.
+// unless the server is stopping. It does nothing while the connection moves back to the fast path.
 func (c *Conn) Close() error {
+	if c.back.next.Load() != nil {
+		return nil
+	}
 	if nc, ok := c.Conn.(halfCloser); ok && c.framing.inBody.Swap(false) && !c.srv.stopping() {
 		c.srv.linger(nc, make([]byte, 32<<10), LingerBodyBytes)
 	}
@@ -212,8 +222,13 @@ func (c *Conn) WaitedUnread() time.Duration {
 
 // connState is called by net/http. A connection that becomes idle has sent its response.
 func connState(nc net.Conn, state http.ConnState) {
-	// responding is never set over HTTP/2, and writing it there would be a data race.
-	if c, ok := nc.(*Conn); ok && state == http.StateIdle && c.responding {
+	c, ok := nc.(*Conn)
+	switch {
+	case !ok:
+	case state == http.StateClosed:
+		c.finishReturn()
+	case state == http.StateIdle && c.responding: // never over HTTP/2, where these writes would be data races
 		c.responding = false
+		c.framing.unanswered--
 	}
 }

@@ -8,8 +8,9 @@
 //  2. It is anonymous until a request charges it to a token name (connshare.go).
 //  3. Over TCP, it starts on the HTTP/1 fast path (fastconn.go, fasthead.go, fastresponse.go, disconnect.go).
 //     The first read also detects a mismatch of TLS and cleartext (tls.go).
-//  4. At the first request that is not eligible, it moves to net/http permanently. Conn (conn.go) then
+//  4. At a request that is not eligible, it moves to net/http. Conn (conn.go) then
 //     tracks the framing (framing.go), merges writes (cork.go) and replaces net/http's errors (unparsed.go).
+//     At the next eligible request, it moves back (fastreturn.go).
 //  5. If the client is still sending, it lingers before it closes (linger.go).
 //
 // # What a handler must do

@@ -13,9 +13,10 @@ import (
 )
 
 // A fast path for common requests over TCP: those for keys, batches, txns, queues and indexes, whose heads
-// (request line and headers) have the usual form (fasthead.go). With the first request that is not eligible,
-// the connection moves to net/http permanently, together with the bytes that were read and not used. So
-// net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
+// (request line and headers) have the usual form (fasthead.go). With a request that is not eligible,
+// the connection moves to net/http, together with the bytes that were read and not used, until the next eligible
+// one (fastreturn.go). So net/http handles everything that needs interpretation, and watches, snapshots
+// and HTTP/2.
 //
 // The reason is speed. A small read takes a few microseconds, and net/http adds several times that: a goroutine
 // that checks whether the client disconnects, a deadline for each phase, a sorted map of header fields, a new
@@ -188,6 +189,8 @@ func (s *FastConn) handOver() {
 	s.srv.fast.end(s)
 	if s.conn.missingTLS {
 		s.conn.Conn = s.nc // not before fast.end, because closeAll may use the field until then
+	} else if !s.srv.cfg.DisableFastPath {
+		s.conn.back.l = s.l
 	}
 	s.l.pass(accepted{conn: s.conn})
 }

@@ -89,7 +89,7 @@ func (h *fastHead) parseLine(line []byte) bool {
 			h.method = m
 		}
 	}
-	if h.method == "" || !bytes.HasPrefix(target, []byte("/v1/")) {
+	if h.method == "" || !bytes.HasPrefix(target, []byte("/")) {
 		return false
 	}
 	escaped := false

@@ -24,6 +24,8 @@ type framing struct {
 	// hasLength and hasEncoding say whether the current head has a Content-Length and a
 	// Transfer-Encoding. isHTTP10 is set if the request is HTTP/1.0.
 	hasLength, hasEncoding, isHTTP10 bool
+	// unanswered counts the requests that have begun, less those that connState has seen answered.
+	unanswered int
 
 	// inBody is set if what was read ends in the middle of a body.
 	inBody atomic.Bool
@@ -65,6 +67,7 @@ func (f *framing) follow(p []byte) []byte {
 			given = append(given[:len(given)-len(p)], rest...)
 			if p = given[len(given)-len(rest):]; len(p) > 0 {
 				f.state = framingLine
+				f.unanswered++
 			}
 		case framingBody, framingChunk:
 			n := min(f.remaining, uint64(len(p)))

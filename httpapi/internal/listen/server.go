@@ -22,6 +22,8 @@ type Config struct {
 	Handler http.Handler
 	// NewFastHandler returns the handler for a new connection's requests on the fast path.
 	NewFastHandler func(*FastConn) FastHandler
+	// IsFast predicts the result of FastHandler.Route.
+	IsFast func(target string) bool
 	// IsShort reports whether a request target is a common data request that should finish quickly, such as a
 	// get or a txn. Health checks and requests that wait for an event are not short. In an overload, the lobby
 	// delays only connections that may begin with a short request.
@@ -153,7 +155,7 @@ func (s *Server) stopping() bool { return s.fast.closed.Load() }
 // Open returns the number of connections that are being served.
 func (s *Server) Open() int64 { return s.conns.Load() }
 
-// OnFastPath returns the number of connections that have not moved to net/http.
+// OnFastPath returns the number of connections that the fast path is serving.
 func (s *Server) OnFastPath() int {
 	s.fast.mu.Lock()
 	defer s.fast.mu.Unlock()

@@ -58,7 +58,7 @@ func newServer(cfg Config) *Server {
 	cfg.ErrorResponse = func(status int, _ string) (int, []Field, []byte) {
 		return status, nil, fmt.Append(nil, "error ", status)
 	}
-	cfg.IsShort, cfg.Dropped, cfg.Logger = isKey, func() {}, slog.New(slog.DiscardHandler)
+	cfg.IsFast, cfg.IsShort, cfg.Dropped, cfg.Logger = isKey, isKey, func() {}, slog.New(slog.DiscardHandler)
 	cfg.MaxConns, cfg.ConnBudget = 32768, fair.NewBudget("connections", 32768)
 	cfg.BodyTimeout, cfg.ResponseTimeout = 30*time.Second, time.Minute
 	return New(cfg)
@@ -139,11 +139,27 @@ func (c *testClient) get(target string) string {
 	return c.receive()
 }
 
-func TestConnectionHandedToNetHTTPNeverReturnsToTheFastPath(t *testing.T) {
+// returnToFastPath may need several requests, because net/http keeps one that arrives before it has become idle.
+func (c *testClient) returnToFastPath() {
+	c.t.Helper()
+	for gets := 0; c.get("/v1/kv/a") != "fast path"; gets++ {
+		require.Less(c.t, gets, 1000)
+	}
+}
+
+func TestShutdownClosesAnIdleConnectionThatHasReturnedToTheFastPath(t *testing.T) {
+	c, s := connect(t, Config{}, "")
+	require.Equal(t, "net/http", c.get("/v1/leases"))
+	c.returnToFastPath()
+	require.NoError(t, s.srv.Shutdown(t.Context()))
+	require.Zero(t, s.srv.Open())
+}
+
+func TestConnectionMovesToNetHTTPAndBack(t *testing.T) {
 	c, s := connect(t, Config{}, "")
 	require.Equal(t, "fast path", c.get("/v1/kv/a"))
 	require.Equal(t, "net/http", c.get("/v1/leases"))
-	require.Equal(t, "net/http", c.get("/v1/kv/a"))
+	c.returnToFastPath()
 	require.Equal(t, "error 400", c.get("/bad path"))
 	eventually(t, func() bool { return s.srv.Open() == 0 })
 }
