@@ -86,7 +86,7 @@ func (t *trial) callerTLS() *tls.Config {
 	return config
 }
 
-// driven opens the client of another language. It stays with its first endpoint, so that is the member that will fail.
+// driven opens the client of another language. Its driver prefers the first endpoint, so that is the member that will fail.
 func driven(language sdk.Language) func(*trial, context.Context) (service.Store, error) {
 	return func(t *trial, ctx context.Context) (service.Store, error) {
 		status, err := t.admin.Cluster(ctx)

@@ -101,6 +101,10 @@ type Driver struct {
 	waiting map[int]chan response
 }
 
+// ShuffleEndpoints is a variable for Start. Without it, the client prefers its endpoints in the given order instead of
+// a random one, so that a test can inject a fault into the member in use.
+const ShuffleEndpoints = "DRIVER_SHUFFLES_ENDPOINTS=1"
+
 // Start runs a driver of the checkout at root, with the Python that tools/scripts/sdk-tools has installed.
 // env has its only TRIVET_ variables.
 func Start(root string, language Language, env []string, log io.Writer) (*Driver, error) {

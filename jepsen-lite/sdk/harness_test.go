@@ -119,7 +119,7 @@ func (w *world) issueToken(name string) {
 	require.NoError(w, os.Rename(w.path("next"), w.path("token")))
 }
 
-// endpoints lists the members. Clients use the first until it fails.
+// endpoints lists the members. Drivers prefer the first: see ShuffleEndpoints.
 func (w *world) endpoints(first string) []string {
 	urls := []string{w.urls[first]}
 	for _, n := range w.cluster.Nodes() {

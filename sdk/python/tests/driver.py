@@ -11,8 +11,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from trivet import AsyncClient, Client, Snapshot
+from trivet import AsyncClient, Client, Snapshot, _router
 
+if "DRIVER_SHUFFLES_ENDPOINTS" not in os.environ:
+    _router.shuffled = list
 client = Client(timeout=60)
 state = {"mirror": {}, "changes": [], "snapshots": 0, "runs": {}, "updates": 0, "failures": []}
 holdings = {}

@@ -123,6 +123,7 @@ for file in files:
             now += 10
             self.assertEqual(resolve("new"), "new")
 
+    @mock.patch("trivet._router.shuffled", list)
     def test_calls_too_short_for_a_rival_leave_a_silent_member(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as silent:
             endpoints = [f"https://127.0.0.1:{silent.getsockname()[1]}", os.environ["TRIVET_ENDPOINTS"]]

@@ -464,6 +464,7 @@ def requests() -> Iterator[list[bytes]]:
 
 
 class HookTest(ServiceTest):
+    @mock.patch("trivet._router.shuffled", list)
     def test_reports_each_call_once_without_its_key(self) -> None:
         calls: list[CallInfo] = []
         with Client(

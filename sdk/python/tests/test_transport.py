@@ -101,6 +101,8 @@ class ReadinessTest(unittest.TestCase):
             self.assertTrue(readiness.check(patience=4))
 
 
+@mock.patch("trivet._router.shuffled", list)
+@mock.patch("trivet._survey.monotonic", lambda: 0)
 class ClosingTest(unittest.TestCase):
     def served(self, closes, proxied=False):
         """Makes 200 calls to two mock members that stay ready, and returns how many each served. No rival or later probe moves the client."""
@@ -260,6 +262,7 @@ class ProcessTest(unittest.TestCase):
         self.name, self.client = str(uuid.uuid4()), Client(timeout=60)
         self.addCleanup(self.client.close)
 
+    @mock.patch("trivet._router.shuffled", list)
     def test_calls_and_watches_need_no_thread_and_a_lock_without_one_is_released(self) -> None:
         endpoints = ["https://localhost:1", os.environ["TRIVET_ENDPOINTS"]]
         with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError), Client(endpoints, timeout=60) as client:

@@ -1,6 +1,8 @@
 """Decides where attempts go, and when one needs a rival."""
 
+import contextlib
 import math
+import os
 import threading
 from collections.abc import Sequence
 from time import monotonic
@@ -10,7 +12,8 @@ from ._attempt import PROBE, Attempt, Call
 from ._config import Config
 from ._endpoint import Endpoint
 from ._http import Response
-from ._runtime import TICK, Runtime
+from ._runtime import THREADS, TICK, Runtime, run
+from ._survey import Survey, shuffled
 
 LONGEST_PATIENCE = 2.0
 PROBE_EVERY = 0.5
@@ -25,7 +28,7 @@ class Router:
 
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         self.config = config
-        self.endpoints = [Endpoint(url, config, runtime) for url in config.endpoints]
+        self.endpoints = [Endpoint(url, config, runtime) for url in shuffled(config.endpoints)]
         # How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload.
         self.patience = 0.2
         self._latency, self._rivaled = 0.0, -math.inf
@@ -96,7 +99,7 @@ class _Readiness:
         self.alive = -math.inf  # when the latest probe was sent that got any response
         self._endpoint, self._ready = endpoint, True
         self._mutex = threading.Lock()  # guards the fields below; a caller that finds it locked skips its check
-        self._closed = False
+        self._closed, self._pid = False, os.getpid()
         self._probe: Attempt | None = None
         self._probed = self._asked = monotonic()
 
@@ -122,8 +125,32 @@ class _Readiness:
                         self._ready = False
         return self._ready and not self._endpoint.stopping
 
+    def round_trip(self) -> float | None:
+        """Blocks to time a probe of its own. Returns None unless the member is ready."""
+        if self._closed or os.getpid() != self._pid:  # greenlets survive a fork
+            return None
+        probe = Attempt(self._endpoint, PROBE, "", self._endpoint.take())
+        with contextlib.closing(probe):
+            probe.advance()
+            while probe.result is None and (left := probe.began + LONGEST_PROBE - monotonic()) > 0:
+                run(THREADS.poll([probe.interest], left) if probe.interest else THREADS.sleep(0.005))
+                if os.getpid() != self._pid:
+                    return None
+                probe.advance()
+            took = monotonic() - probe.sent
+        if not isinstance(probe.result, Response):
+            return None
+        # A client that returns to this member must not leave again for what it saw before it left.
+        if monotonic() - self._asked > 2 * PROBE_EVERY:
+            self._drop_probe()
+        self._ready = True
+        return took
+
     def close(self) -> None:
         self._closed = True
+        self._drop_probe()
+
+    def _drop_probe(self) -> None:
         if not self._mutex.locked():
             with self._mutex:
                 probe, self._probe = self._probe, None
@@ -132,15 +159,24 @@ class _Readiness:
 
 
 class Members(Router):
-    """Sends calls to one of several endpoints, and moves to another when that fails, stalls or is not ready."""
+    """Sends calls to a near one of several endpoints, and moves to another when that fails, stalls or is not ready."""
 
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         super().__init__(config, runtime)
-        self._current = self.endpoints[0]
-        self._readiness = {endpoint: _Readiness(endpoint) for endpoint in self.endpoints}
+        self._readiness = readiness = {endpoint: _Readiness(endpoint) for endpoint in self.endpoints}
+        self._survey = Survey(self.endpoints, lambda endpoint: readiness[endpoint].round_trip())
+
+    @property
+    def _current(self) -> Endpoint:
+        return self._survey.current
+
+    @_current.setter
+    def _current(self, endpoint: Endpoint) -> None:
+        self._survey.current = endpoint
 
     def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
         self._leave(self._current)
+        self._survey.start_if_due()
         endpoint = self._current
         if tried:
             first, stalled = self.endpoints.index(endpoint), [a for a in tried if a.result is None]

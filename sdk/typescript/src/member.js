@@ -39,6 +39,7 @@ export class Member {
   #ready = true;
   #probed = -Infinity;
   #probing = false;
+  #closed = false;
   /** The plain connections from before a switch to HTTPS. @type {Pool | undefined} */
   #formerPool;
 
@@ -74,6 +75,7 @@ export class Member {
   }
 
   close() {
+    this.#closed = true;
     this.#formerPool?.close();
     this.pool.close();
   }
@@ -81,6 +83,24 @@ export class Member {
   /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
   probe(report) {
     new Attempt(this, { method: 'GET', path: '/readyz', headers: {}, deadline: Infinity }, '', report).abandon();
+  }
+
+  /**
+   * Times a probe, without keeping the process alive. The result is undefined unless the member is ready.
+   * @returns {Promise<number | undefined>}
+   */
+  roundTrip() {
+    return new Promise((resolve) => {
+      if (this.#closed) return resolve(undefined);
+      const timer = setTimeout(resolve, longestProbe, undefined);
+      timer.unref?.();
+      this.probe(({ problem, began }) => {
+        clearTimeout(timer);
+        // A client that returns to this member must not leave again for what it saw before it left.
+        if (!problem) this.#ready = true;
+        resolve(problem ? undefined : now() - began);
+      });
+    });
   }
 
   /** @param {number} time when a request's response is due */

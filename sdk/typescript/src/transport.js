@@ -2,6 +2,7 @@
 /** @import { Problem } from './types.js' */
 import { TrivetError } from './errors.js';
 import { Attempt, Member } from './member.js';
+import { shuffled, Survey } from './survey.js';
 import { Bell, now, tick } from './time.js';
 
 /**
@@ -57,11 +58,11 @@ export function outcomeOf(last, write, identified, doubt) {
 /** @type {(last?: Problem) => Problem} */
 export const timedOut = (last) => ({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
 
-/** Sends calls to one member, and moves to another when that fails, stalls or is not ready. */
+/** Sends calls to one near member, and moves to another when that fails, stalls or is not ready. */
 export class Transport {
   closed = false;
   #members;
-  #current;
+  #survey;
   #latency = 0;
   #rivaled = -Infinity;
   /** The member behind a balancer that last failed a call which another then served. @type {{node: unknown, time: number} | undefined} */
@@ -76,9 +77,12 @@ export class Transport {
     this.config = config;
     /** A single endpoint may be a load balancer, where another connection reaches another member. */
     this.balanced = config.endpoints.length === 1;
-    this.#members = config.endpoints.map((url) => new Member(url, config));
-    this.#current = /** @type {Member} */ (this.#members[0]);
+    this.#members = shuffled(config.endpoints).map((url) => new Member(url, config));
+    this.#survey = new Survey(this.#members);
   }
+
+  get #current() { return this.#survey.current; }
+  set #current(member) { this.#survey.current = member; }
 
   /** How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload. */
   get #patience() { return Math.min(Math.max(4 * this.#latency, 200), 2000); }
@@ -239,6 +243,7 @@ export class Transport {
   #choose(attempts, open) {
     if (this.balanced) return [...open].filter(({ sent }) => sent).length < maxBalanced ? this.#current : undefined;
     this.#shouldLeave(this.#current);
+    void this.#survey.runIfDue();
     if (attempts.length === 0) return this.#current;
     const tries = (/** @type {Member} */ member) => attempts.filter((attempt) => attempt.member === member).length;
     const first = this.#members.indexOf(this.#current), busy = [...open].filter(({ member, began }) => began > member.dropped).map(({ member }) => member);

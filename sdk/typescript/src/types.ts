@@ -14,7 +14,7 @@ export type Duration = number | DurationPart | `${DurationPart}${DurationPart}` 
 
 /** Settings that are left out come from the environment variables of the CLI. */
 export interface Options {
-  /** Member URLs, in order of preference. */
+  /** Member URLs, in any order. */
   endpoints?: string | string[];
   /** A directory with `ca.crt`, `token` and `endpoints`. */
   certs?: string;

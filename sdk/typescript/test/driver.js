@@ -4,7 +4,10 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { Trivet } from '../src/index.js';
 
+const { random } = Math;
+if (!process.env.DRIVER_SHUFFLES_ENDPOINTS) Math.random = () => 0;
 const trivet = new Trivet({ timeout: 60_000 });
+Math.random = random;
 const state = { mirror: {}, changes: [], snapshots: 0, runs: {}, updates: 0, failures: [] };
 const finish = new AbortController();
 let lock, held;

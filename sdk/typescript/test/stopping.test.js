@@ -11,6 +11,7 @@ import { Trivet } from '../src/index.js';
  */
 async function served(t, closes, { down, proxied } = {}) {
   t.mock.method(performance, 'now', () => 0);
+  t.mock.method(Math, 'random', () => 0); // keeps the order of the endpoints
   const calls = [0, 0];
   const endpoints = [];
   for (const member of [0, 1]) {
