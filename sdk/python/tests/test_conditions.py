@@ -28,7 +28,7 @@ def refuse(values: list[object], names: str) -> dict[str, list[object]]:
 
 
 REFUSED = {
-    **refuse(ABSENT_OR_EMPTY, "if if_revision if_match if_none_match min max unique unchanged"),
+    **refuse(ABSENT_OR_EMPTY, "if if_revision if_match if_none_match min max unique unchanged once"),
     **refuse([*ABSENT_OR_EMPTY, []], "guard"),
     # An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
     **refuse(ABSENT, "prefix prefix64 equal in"),
@@ -89,6 +89,8 @@ class ConditionsTest(unittest.TestCase):
             "update": partial(client.update, key, lambda _: 2),
             "update_many": partial(client.update_many, [key], lambda _: [2]),
             "update_once": partial(client.update_once, Once(key, key), [key], lambda _: ([2], None)),
+            "transaction": partial(client.transaction, lambda tx: tx.put(key, 2)),
+            "cancel_job": partial(client.cancel_job, key, unique="a"),
             "patch": partial(client.patch, key, {}),
             "delete": partial(client.delete, key),
             "add": partial(client.add, key),

@@ -204,11 +204,12 @@ for file in files:
                 "query_page": [self.name],
                 "watch": [],
             }
-            arguments |= {"update_many": [[key], lambda values: [2]]}
+            arguments |= {"update_many": [[key], lambda values: [2]], "transaction": [lambda tx: tx.put(key, 2)]}
             arguments |= {"update_once": [Once(f"{key}-requests/", "k"), [key], lambda values: ([2], 1)]}
             required = {
                 "create_index": {"prefix": key, "fields": fields},
                 "txn": {"then": [{"op": "delete", "key": key}]},
+                "cancel_job": {"unique": "a"},
             }
             required |= {"watch": {"prefix" if "key" in options else "key": key}}
             if name == "work":

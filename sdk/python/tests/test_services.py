@@ -119,7 +119,7 @@ class UpdateManyTest(ServiceTest):
     def test_refuses_bad_keys_results_and_guards(self) -> None:
         self.assertRaises(TypeError, self.client.update_many, self.name, list)
         self.assertRaisesRegex(ValueError, "distinct", self.client.update_many, [self.name] * 2, list)
-        for result in ([None], [1, 2], "a", None):
+        for result in ([], [1, 2], "a", None):
             self.assertRaises(TypeError, self.client.update_many, [self.name], mock.Mock(return_value=result))
         with self.client.lock(self.name) as released:
             pass

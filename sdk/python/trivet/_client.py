@@ -1,59 +1,23 @@
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from inspect import iscoroutinefunction
-from typing import Any
+from typing import Any, cast
 
-from ._calls import BaseClient, BaseTx, Calls, Reader
+from ._calls import BaseClient, Calls, Guard
+from ._conditions import OMITTED
 from ._job import AsyncJob, Job
 from ._lock import Acquisition, AsyncLock, Lock, PendingLock
+from ._once import Once
 from ._pages import of_index, of_prefix
-from ._runtime import TASKS, THREADS, Flag, blocking, run
+from ._runtime import TASKS, THREADS, Flag, T, blocking, run
 from ._schedule import Schedule
+from ._tx import AsyncTx, Tx
 from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
 from ._worker import Worker
 
 
-class _Queries(Reader):
-    query_page = blocking(Calls.query_page)
-
-    def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
-    ) -> Iterator[Item]:
-        """Iterates over the keys with a prefix, in byte order. Each page reads the current state."""
-        return iter(of_prefix(self, prefix, after, reverse, limit, timeout))
-
-    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
-        """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
-        return iter(of_index(self, index, after, limit, query))
-
-
-class _AsyncQueries(Reader):
-    def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
-    ) -> AsyncIterator[Item]:
-        """Like `Client.list`."""
-        return aiter(of_prefix(self, prefix, after, reverse, limit, timeout))
-
-    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
-        """Like `Client.query`."""
-        return aiter(of_index(self, index, after, limit, query))
-
-
-class Tx(BaseTx, _Queries):
-    """The second argument of an update's function.
-
-    The update commits only if the pages that were read through it are unchanged, and otherwise calls the function again.
-    """
-
-
-class AsyncTx(BaseTx, _AsyncQueries):
-    """The `Tx` of an `AsyncClient`."""
-
-    query_page = Calls.query_page
-
-
-class Client(BaseClient, _Queries):
+class Client(BaseClient):
     """A client of a Trivet cluster. Threads may share it, and it survives a fork.
 
     Reads are linearizable, and each write is applied at most once. Settings that are left out come from the environment variables
@@ -82,9 +46,33 @@ class Client(BaseClient, _Queries):
     touch = blocking(Calls.touch)
     txn = blocking(Calls.txn)
     create_index = blocking(Calls.create_index)
+    query_page = blocking(Calls.query_page)
     enqueue = blocking(Calls.enqueue)
+    cancel_job = blocking(Calls.cancel_job)
     request = blocking(Calls.request)
     close = blocking(Calls.close)
+
+    def transaction(self, fn: Callable[[Tx], T], *, once: Once = OMITTED, guard: Guard = OMITTED, timeout: Duration | None = None) -> T:
+        """Runs a function as a serializable transaction, and returns its result.
+
+        The writes that it makes through its `Tx` commit together, and only if nothing that it has read through it has changed. Otherwise it
+        runs again, so it must have no other effects. If it raises, nothing is written, and its error is passed on unless its reads were
+        inconsistent.
+
+        With `once`, the result is recorded together with the writes, and returned as decoded from its JSON. While the record exists, any
+        client returns that result without calling the function.
+        """
+        return cast(T, run(self._transaction(fn, once, guard, timeout)))
+
+    def list(
+        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+    ) -> Iterator[Item]:
+        """Iterates over the keys with a prefix, in byte order. Each page reads the current state."""
+        return iter(of_prefix(self, prefix, after, reverse, limit, timeout))
+
+    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
+        """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
+        return iter(of_index(self, index, after, limit, query))
 
     def watch(self, *, key: str | None = None, prefix: str | None = None, after: int | None = None) -> Watch:
         """Yields a snapshot, and then every change once and in order, through any outage.
@@ -144,12 +132,28 @@ class Client(BaseClient, _Queries):
         self.close()
 
 
-class AsyncClient(Calls, _AsyncQueries):
+class AsyncClient(Calls):
     """A `Client` for asyncio. It can be created before the event loop, and used in several. A canceled write may still be applied."""
 
     _runtime = TASKS
     _tx_type = AsyncTx
     aclose = Calls.close
+
+    async def transaction(
+        self, fn: Callable[[AsyncTx], Awaitable[T] | T], *, once: Once = OMITTED, guard: Guard = OMITTED, timeout: Duration | None = None
+    ) -> T:
+        """Like `Client.transaction`."""
+        return cast(T, await self._transaction(fn, once, guard, timeout))
+
+    def list(
+        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+    ) -> AsyncIterator[Item]:
+        """Like `Client.list`."""
+        return aiter(of_prefix(self, prefix, after, reverse, limit, timeout))
+
+    def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
+        """Like `Client.query`."""
+        return aiter(of_index(self, index, after, limit, query))
 
     def watch(self, *, key: str | None = None, prefix: str | None = None, after: int | None = None) -> AsyncWatch:
         """Like `Client.watch`."""

@@ -6,7 +6,19 @@ from typing import Any, Literal
 Kind = Literal["delete", "comparison"] | None
 
 # These restrict when a write applies. They are arguments, JSON fields, parameters and headers.
-_CONDITIONS = {"if", "if_revision", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
+_CONDITIONS = {
+    "if",
+    "if_revision",
+    "if_match",
+    "if_none_match",
+    "guard",
+    "token",
+    "min",
+    "max",
+    "unique",
+    "unchanged",
+    "once",
+}
 _CONDITIONS |= {"if-match", "if-none-match", "trivet-guard", "trivet-owner"}
 _FILTERS = {"prefix", "prefix64", "equal", "in"}  # these select keys, and an empty one selects all
 _BOUNDS = {"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64"}

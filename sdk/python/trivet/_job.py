@@ -2,14 +2,17 @@ import asyncio
 import math
 import os
 import threading
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from time import monotonic
-from typing import Any, Generic
+from typing import Any, ClassVar, Generic, overload
 
 from ._api import Api
 from ._errors import TrivetError, log
 from ._operation import TXN
-from ._runtime import E, Flag, run
+from ._runtime import E, Flag, T, run
+from ._transaction import Transaction
+from ._tx import AsyncTx, BaseTx, Tx
+from ._tx_state import TxState
 from ._values import Objects, TxnResult, escape, operations, present, value_of
 
 EXIT_TIME = 3.0  # how long a canceled handler has to return, and its outcome then has to commit at shutdown
@@ -29,6 +32,8 @@ class Source:
 
 
 class BaseJob(Generic[E]):
+    _tx_type: ClassVar[type[BaseTx]]
+
     def __init__(self, source: Source, raw: dict[str, Any]) -> None:
         self.id: str = raw["id"]
         self.value: Any = value_of(raw)
@@ -44,14 +49,32 @@ class BaseJob(Generic[E]):
         self._received, self._finished = monotonic(), source.api.runtime.event()
         self._ended = self._acknowledging = self._interrupted = self._delayed = self._unawaited = False
 
-    async def _done(self, ops: Objects) -> TxnResult:
-        source, self._unawaited = self._source, False
-        body = {"then": [*operations(ops), {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
+    async def _done(self, work: Objects | Callable[[Any], object]) -> Any:
+        def body(state: TxState) -> Awaitable[object]:
+            assert callable(work)
+            return self._source.api.runtime.result(work(self._tx_type(state)))
+
+        source = self._source
+        try:
+            self._unawaited = True  # a handler that returns before the commit has not waited for it
+            if callable(work):
+                return await Transaction(source.api, body, commit=self._commit, stop=source.ending.is_set).run(math.inf)
+            result = await self._commit({"then": operations(work)})
+            return TxnResult(True, result["revision"], result["results"][:-1])
+        finally:
+            self._unawaited = False
+
+    async def _commit(self, txn: dict[str, Any]) -> Any:
+        source = self._source
+        body = txn | {"then": [*txn["then"], {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
         try:
             self._acknowledging = True
             result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, operation=TXN, timeout=math.inf, stop=source.ending.is_set)
-            self._ended = True
-            return TxnResult(True, result["revision"], result["results"][:-1])
+            if result["succeeded"]:
+                self._ended = True
+            elif self.canceled.is_set():  # nothing else limits the conflicts
+                raise TrivetError({"code": "aborted", "detail": "the job was canceled, and its transaction has conflicted"})
+            return result
         finally:
             self._acknowledging = self._ended
 
@@ -91,15 +114,30 @@ class BaseJob(Generic[E]):
 class Job(BaseJob[threading.Event]):
     """One delivery of a job. `attempt` counts from 1."""
 
-    def done(self, ops: Objects = ()) -> TxnResult:
-        """Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages."""
+    _tx_type = Tx
+
+    @overload
+    def done(self, ops: Callable[[Tx], T]) -> T: ...
+    @overload
+    def done(self, ops: Objects = ()) -> TxnResult: ...
+    def done(self, ops: Objects | Callable[[Tx], object] = ()) -> Any:
+        """Runs a function as `transaction` does, and acknowledges the job in its commit, so that its writes apply at most once per job.
+
+        It also takes a list of the API's operations instead. It outlasts outages.
+        """
         return run(self._done(ops))
 
 
 class AsyncJob(BaseJob[asyncio.Event]):
     """A `Job` of an `AsyncClient`. When `canceled` is set, the handler's task is canceled too."""
 
-    def done(self, ops: Objects = ()) -> Coroutine[Any, Any, TxnResult]:
+    _tx_type = AsyncTx
+
+    @overload
+    def done(self, ops: Callable[[AsyncTx], Awaitable[T] | T]) -> Coroutine[Any, Any, T]: ...
+    @overload
+    def done(self, ops: Objects = ()) -> Coroutine[Any, Any, TxnResult]: ...
+    def done(self, ops: Objects | Callable[[AsyncTx], object] = ()) -> Coroutine[Any, Any, Any]:
         """Like `Job.done`. If it is not awaited, the attempt fails, so that the job is not acknowledged without its operations."""
         self._unawaited = True
         return self._done(ops)

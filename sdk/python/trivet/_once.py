@@ -1,4 +1,4 @@
-"""The record that `update_once` keeps of a request."""
+"""The record of a request that applies once."""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ DEFAULT_TTL = 600
 
 @dataclass(frozen=True)
 class Once:
-    """Identifies a request for `update_once`. Its record is the key `prefix + key`."""
+    """Identifies a request that applies once. Its record is the key `prefix + key`."""
 
     prefix: str
     """It must not be empty."""
@@ -31,9 +31,9 @@ class Record:
 
     def __init__(self, once: Once, decimals: bool) -> None:
         if not isinstance(once, Once):
-            raise TypeError(f"update_once takes a Once as its first argument, not {type(once).__name__}")
+            raise TypeError(f"once must be a Once, not {type(once).__name__}")
         if not isinstance(once.prefix, str) or not once.prefix:
-            raise ValueError("update_once needs a prefix for its records")
+            raise ValueError('a Once needs a prefix for its records, such as "requests/"')
         if not isinstance(once.key, str | None):
             raise TypeError(f"the idempotency key must be a str, not {type(once.key).__name__}")
         request = "" if once.request is None else once.request

@@ -1,6 +1,7 @@
 """The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from ._api import Parameters
@@ -15,11 +16,18 @@ Fetched = tuple[list[Item], str | None]  # a page, and where the next one starts
 class Pages:
     def __init__(self, fetch: Callable[[str | None, int], Awaitable[Fetched]], after: str | None, limit: int | None) -> None:
         self._fetch, self._after, self._left = fetch, after, limit
+        self._context: Callable[[], AbstractContextManager[None]] = nullcontext
+
+    def within(self, context: Callable[[], AbstractContextManager[None]]) -> "Pages":
+        """Fetches each page in a context."""
+        self._context = context
+        return self
 
     async def _next(self) -> list[Item] | None:
         if self._left is not None and self._left <= 0:
             return None
-        items, self._after = await self._fetch(self._after, min(self._left or PAGE_SIZE, PAGE_SIZE))
+        with self._context():
+            items, self._after = await self._fetch(self._after, min(self._left or PAGE_SIZE, PAGE_SIZE))
         self._left = (self._left and self._left - len(items)) if self._after else 0
         return items
 
@@ -39,8 +47,8 @@ def of_prefix(client: Reader, prefix: str, after: str | None, reverse: bool, lim
 
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
-        check = {"check": client._checks is not None or None}
-        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, timeout=timeout))
+        check = {"check": client._checking or None}
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **client._begin_page(timeout)))
         items = [item_of(raw) for raw in page["items"]]
         return items, items[-1].key if page.get("next") else None
 

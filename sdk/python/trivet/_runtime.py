@@ -91,6 +91,11 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
     return call
 
 
+def like(_: Callable[Concatenate[Any, P], T]) -> Callable[[Callable[..., T]], Callable[Concatenate[Any, P], T]]:
+    """Gives a method that passes on its arguments the parameter types of another."""
+    return lambda method: method
+
+
 class _ThreadBell:
     def __init__(self, timeout: float) -> None:
         self._silent, self._timeout = threading.Lock(), min(max(timeout, 0), LONGEST)

@@ -1,6 +1,7 @@
 """Lets a client's updates of a key take turns. Racing them would cost work quadratic in their number.
 
 Turns only save work: an update is correct without one, because its write is conditional. So every wait is bounded.
+A query or a listing has a turn too, under a name that starts with a null character.
 
 If a turn ends without a write, as for a product that is sold out, the waiting updates probably write nothing either,
 so they go on without a turn. An update waits for one more such turn for each conflict that it has had.

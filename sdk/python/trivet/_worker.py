@@ -246,7 +246,7 @@ class Worker:
         async def call() -> None:
             try:
                 await self._runtime.result(self.handler(job))
-                if job._unawaited or (job._acknowledging and not job._ended):
+                if job._unawaited:
                     raise TypeError("job.done was not awaited")
             except BaseException as error:
                 if self._source.inherited:  # the child is exiting

@@ -7,13 +7,17 @@ import { bytesOf, duration, encodeTxn, encodeValue, itemOf, segment } from './en
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
 import { lock, withLock } from './lock.js';
+import { OnceRecord } from './once.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { list, matches, queryPage } from './pages.js';
 import { request } from './request.js';
 import { now, pause } from './time.js';
+import { transact } from './transaction.js';
+import { txOf } from './tx.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
+import { addOperation, addOptions, cancelOperation, enqueueFields, enqueueOptions, putFields, putOptions } from './writes.js';
 
 const storeMethods = /** @type {const} */ (['get', 'txn', 'delete']);
 const maxTxnOps = 512;
@@ -102,14 +106,28 @@ export class Trivet {
    */
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
-    const query = { ttl: duration(options.ttl), ttl_pauses: options.ttlPauses || undefined, expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined, evictable: options.evictable || undefined };
-    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query, encoded: encodeValue(value), ...forWrite(options, 'ttl', 'ttlPauses', 'expiresAt', 'keepTtl', 'evictable', 'ifRevision') });
+    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query: putFields(options), encoded: encodeValue(value), ...forWrite(options, ...putOptions, 'ifRevision') });
+  }
+
+  /**
+   * Runs a function as a serializable transaction, and returns its result. The writes that it makes through `tx` commit
+   * together, and only if nothing that it has read through `tx` has changed. Otherwise it runs again, so it must have no
+   * other effects. If it throws, nothing is written, and its error is passed on unless its reads were inconsistent.
+   * @template R
+   * @param {(tx: t.Tx) => R | Promise<R>} body
+   * @param {t.TransactionOptions} [options]
+   * @returns {Promise<R>}
+   */
+  async transaction(body, options = {}) {
+    if (typeof body !== 'function') throw new TypeError('the first argument of transaction must be a function; txn takes a list of operations');
+    const shared = common(options, 'once', 'guard'), { once } = options;
+    return transact(this.#api, (state) => body(txOf(state)), { ...shared, record: once === undefined ? undefined : new OnceRecord(once) });
   }
 
   /**
    * Replaces a key's value with what the function returns for it, and returns that. The function gets undefined for a
    * missing key, and runs again after a concurrent write. The key keeps its TTL, and unchanged numbers keep their digits.
-   * Through `tx`, the function can make the update depend on queries, and add operations to its commit.
+   * The function's second argument is the `tx` of the update's transaction.
    * @template [T=unknown]
    * @param {string} key
    * @param {(value: T | undefined, tx: t.Tx) => T | Promise<T>} change
@@ -175,6 +193,7 @@ export class Trivet {
 
   /**
    * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if the key is new or has no expiry.
+   * With `field`, it adds to that field of an existing document.
    * The value is a bigint beyond ±(2^53 - 1). Its type allows for that if the delta is a bigint.
    * @template {t.Integer} [D=number]
    * @param {string} key
@@ -184,8 +203,14 @@ export class Trivet {
    */
   async add(key, delta = /** @type {D} */ (1), options = {}) {
     if (delta === null) throw new TypeError('the delta is null');
+    if ('field' in Object(options)) {
+      const shared = forWrite(options, ...addOptions);
+      /** @type {t.TxnResult} */
+      const { revision, results } = await this.#api.operate('POST', '/v1/txn', { ...shared, op: 'txn', body: { then: [addOperation(key, delta, options)] } });
+      return { value: /** @type {never} */ (results[0]?.sums?.[0]), revision };
+    }
     /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
-    const sum = await this.#api.operate('POST', keyPath(key), { op: 'add', subject: key, query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) }, ...forWrite(options, 'min', 'max', 'ttl') });
+    const sum = await this.#api.operate('POST', keyPath(key), { op: 'add', subject: key, query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) }, ...forWrite(options, ...addOptions) });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
   }
 
@@ -312,8 +337,19 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, delay: duration(options.delay || undefined, 'delay'), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique, replace: options.replace || undefined };
-    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, 'delay', 'runAt', 'group', 'unique', 'replace') });
+    const body = { ...payload, ...enqueueFields(options) };
+    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, ...enqueueOptions) });
+  }
+
+  /**
+   * Deletes the job with an ID or a unique key, and reports whether there was one to delete.
+   * @param {string} queue
+   * @param {t.JobName} job
+   * @param {t.IdempotentOptions} [options]
+   * @returns {Promise<boolean>}
+   */
+  async cancelJob(queue, job, options = {}) {
+    return Boolean((await this.txn({ then: [cancelOperation(queue, job)] }, options)).results[0]?.deleted);
   }
 
   /**

@@ -3,7 +3,7 @@
 
 /** These restrict when a write applies. They are options, JSON fields, parameters and headers. */
 const conditions = new Set([
-  ...['if', 'ifRevision', 'if_match', 'if_none_match', 'guard', 'token', 'min', 'max', 'unique', 'unchanged'],
+  ...['if', 'ifRevision', 'if_match', 'if_none_match', 'guard', 'token', 'min', 'max', 'unique', 'unchanged', 'once'],
   ...['if-match', 'if-none-match', 'trivet-guard', 'trivet-owner'],
 ]);
 /** These select keys. An empty one selects all. */

@@ -12,10 +12,11 @@ export class OnceRecord {
 
   /** @param {Once} once */
   constructor(once) {
-    refuseUnknown('the first argument of updateOnce', once, 'prefix', 'key', 'request', 'ttl');
+    refuseUnknown('once', once, 'prefix', 'key', 'request', 'ttl');
     const { prefix, key, request, ttl } = once;
     const content = bytesOf(request) ?? request ?? '';
-    if (typeof prefix !== 'string' || !prefix) throw new TypeError('updateOnce needs a prefix for its records');
+    if (typeof prefix !== 'string' || !prefix)
+      throw new TypeError("once needs a prefix for its records, such as 'requests/'");
     if (typeof (key ?? '') !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);
     if (typeof content !== 'string' && !ArrayBuffer.isView(content)) {
       throw new TypeError(`the request must be a string or bytes, not ${typeof content}`);

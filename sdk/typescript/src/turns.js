@@ -10,12 +10,14 @@ const longestChange = 1000;
  * @property {<T>(change: () => T) => Promise<Awaited<T>>} run Calls the update's function, and passes the turn on if
  *   that takes long.
  * @property {boolean} writes The attempt sets this before it sends a write.
+ * @property {() => boolean} granted Reports whether it still has the turn at all its keys.
  * @property {() => void} end
  */
 
 /**
  * Lets a client's updates of a key make their attempts one at a time, because all but one of concurrent attempts would
- * conflict. Turns only save work: an update is correct without one, because its write is conditional.
+ * conflict. A query or a listing has a turn too, under a name that starts with a null character.
+ * Turns only save work: an update is correct without one, because its write is conditional.
  *
  * If a turn ends without a write, as for a product that is sold out, the waiting updates probably write nothing either,
  * so they go on without a turn. An update waits for one more such turn for each conflict that it has had.
@@ -49,8 +51,9 @@ export class Turns {
     /** @type {Turn} */
     const turn = {
       writes: false,
+      granted: () => held.length === keys.length,
       end: () => {
-        if (!turn.writes) for (const key of heldKeys) this.#lines.get(key)?.gate.excuse();
+        if (!turn.writes) for (const key of heldKeys.splice(0)) this.#lines.get(key)?.gate.excuse();
         release();
       },
       /** @type {Turn['run']} */

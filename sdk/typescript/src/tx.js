@@ -1,28 +1,88 @@
-/** @import { Api } from './api.js' */
-/** @import { Compare, Op, Tx } from './types.js' */
-import { encodeTxn } from './encoding.js';
+/** @import { TxState } from './tx-state.js' */
+/** @import * as t from './types.js' */
+import { requireValues } from './conditions.js';
+import { milliseconds } from './duration.js';
+import { parse, stringify } from './encoding.js';
+import { refuseUnknown } from './options.js';
 import { list, matches, queryPage } from './pages.js';
+import { firstOf } from './time.js';
+import {
+  addOperation,
+  addOptions,
+  cancelOperation,
+  enqueueFields,
+  enqueueOptions,
+  putFields,
+  putOptions,
+} from './writes.js';
 
-/**
- * Calls the function of an update with its `tx`, and returns its result with what it has added to the commit.
- * @type {<R>(api: Api, change: (tx: Tx) => R) => Promise<{returned: Awaited<R>, checks: Compare[], ops: Op[]}>}
- */
-export async function withTx(api, change) {
-  /** @type {Compare[]} */
-  const checks = [];
-  const onCheck = (/** @type {string} */ unchanged) => void checks.push({ unchanged });
-  /** @type {Tx & {[Symbol.toPrimitive]: () => never}} */
+/** Returns the `tx` that the function of a transaction gets. @type {(state: TxState) => t.Tx} */
+export function txOf(state) {
+  const { api } = state;
+
+  /** Buffers the operation that `build` returns. @type {(options: object, known: string[], build: () => t.Op) => void} */
+  const write = (options, known, build) =>
+    state.guarded(() => {
+      refuseUnknown('the options', options, ...known);
+      requireValues(options);
+      state.write(build());
+    });
+
+  /** Adds the limits of the transaction to those of a read. @type {<O extends t.CallOptions>(options: O) => O} */
+  const limited = (options) => {
+    const { timeout, signal } = state.limits();
+    return {
+      ...options,
+      timeout: Math.min(timeout, milliseconds('timeout', options.timeout) ?? Infinity),
+      signal: options.signal ? firstOf(signal, options.signal) : signal,
+    };
+  };
+
+  /** @type {<T>(begin: () => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
+  async function* iterate(begin) {
+    const items = state.guarded(begin);
+    for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
+  }
+
+  /** @type {t.Tx & {[Symbol.toPrimitive]: () => never}} */
   const tx = {
-    ops: [],
-    list: (prefix, options = {}) => list(api, prefix, options, onCheck),
-    queryPage: (index, query = {}) => queryPage(api, index, query, onCheck),
-    query: (index, query = {}) => matches((page) => queryPage(api, index, page, onCheck), query),
-    // A function such as (n, step = 1) => n + step would otherwise store a string.
+    ops: state.ops,
+    get: (key) => state.reading(async () => /** @type {never} */ ((await state.getMany([key]))[0])),
+    getMany: (keys) =>
+      state.reading(() => {
+        if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
+        return state.getMany([...keys]);
+      }),
+    list: (prefix, options = {}) => iterate(() => list(api, prefix, limited(options), state.beginPages(prefix))),
+    queryPage: (index, query = {}) =>
+      state.reading(() => queryPage(api, index, limited(query), state.beginPages(index, query.equal))),
+    query: (index, query = {}) =>
+      iterate(() => {
+        const onCheck = state.beginPages(index, query.equal);
+        return matches((page) => queryPage(api, index, limited(page), onCheck), query);
+      }),
+    put: (key, value, options = {}) =>
+      write(options, putOptions, () => ({ op: 'put', key, value64: state.encode(value, key), ...putFields(options) })),
+    // The patch is copied, because the function may change it before the commit.
+    patch: (key, patch, options = {}) =>
+      write(options, [], () => ({ op: 'patch', key, json: parse(stringify(patch)) })),
+    delete: (key, options = {}) => write(options, [], () => ({ op: 'delete', key })),
+    add: (key, ...given) => {
+      const [delta, options = {}] = given.length > 0 ? given : [1];
+      write(options, addOptions, () => addOperation(key, /** @type {t.Integer} */ (delta), options));
+    },
+    enqueue: (queue, value, options = {}) =>
+      write(options, enqueueOptions, () => ({
+        op: 'enqueue',
+        queue,
+        value64: state.encode(value),
+        ...enqueueFields(options),
+      })),
+    cancelJob: (queue, job) => write({}, [], () => cancelOperation(queue, job)),
+    // A function of an update such as (n, step = 1) => n + step would otherwise store a string.
     [Symbol.toPrimitive]() {
       throw new TypeError("the second argument of an update's function is its tx, which is not a value");
     },
   };
-  const returned = await change(Object.freeze(tx));
-  // An operation that is added later would be lost, so adding it fails.
-  return { returned, checks, ops: Object.freeze(tx.ops).map(encodeTxn) };
+  return Object.freeze(tx);
 }

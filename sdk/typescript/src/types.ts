@@ -64,7 +64,8 @@ export interface ConditionOptions extends IdempotentOptions {
   /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. */
   ifRevision?: number;
 }
-export interface PutOptions extends ConditionOptions {
+export interface PutOptions extends ConditionOptions, TxPutOptions {}
+export interface TxPutOptions {
   ttl?: Duration;
   /** Stops the TTL during an outage and in a backup, as a heartbeat needs. Otherwise it runs in real time. */
   ttlPauses?: boolean;
@@ -79,15 +80,37 @@ export interface UpdateOptions extends WriteOptions {
   /** As for a put. */
   ttlPauses?: boolean;
 }
+export interface TransactionOptions extends WriteOptions {
+  /**
+   * Records the function's result together with its writes, and returns it as decoded from its JSON. While the record
+   * exists, any client returns that result without calling the function.
+   */
+  once?: Once;
+}
 /**
- * The second argument of an update's function. The update commits only if the pages that were read through it are
- * unchanged, and otherwise calls the function again.
+ * The reads and writes of a transaction. Its calls work like the client's, but its writes are buffered until the commit,
+ * and so return nothing. If a call fails, the transaction does not commit, even if its function catches the error.
+ *
+ * A list or a query does not see the transaction's writes, so it is refused after a write to a key that it covers.
  */
 export interface Tx extends Pick<Trivet, 'list' | 'query' | 'queryPage'> {
-  /** Push further operations of the commit here, such as an enqueue. */
+  /** Sees an earlier `put`, whose item has 0 as its version and revisions, or `delete`. It is refused after any other write of the key. */
+  get<T = unknown>(key: string): Promise<Item<T> | undefined>;
+  getMany<T = unknown>(keys: readonly string[]): Promise<(Item<T> | undefined)[]>;
+  /** Replaces an earlier `put` or `delete` of the key. The numbers that `get` has read from the key keep their digits. */
+  put(key: string, value: unknown, options?: TxPutOptions): void;
+  /** Replaces an earlier `put` or `delete` of the key. */
+  delete(key: string): void;
+  /** It must be the only write of its key. */
+  patch(key: string, patch: object): void;
+  /** It must be the only write of its key. If the sum is out of bounds, the transaction fails with `out_of_bounds`. */
+  add(key: string, delta?: Integer, options?: TxAddOptions): void;
+  enqueue(queue: string, value: unknown, options?: TxEnqueueOptions): void;
+  cancelJob(queue: string, job: JobName): void;
+  /** Push any other operation of the API here, such as the deletion of a prefix. */
   readonly ops: Op[];
 }
-/** Identifies a request for `updateOnce`. Its record is the key `prefix + key`. */
+/** Identifies a request that applies once. Its record is the key `prefix + key`. */
 export interface Once {
   /** It must not be empty. */
   prefix: string;
@@ -108,9 +131,18 @@ export interface OnceOutcome<T = unknown, R = unknown> {
 }
 export type OnceChange<T = unknown, R = unknown> =
   (values: (T | undefined)[], tx: Tx) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
-export interface AddOptions extends IdempotentOptions { min?: Integer; max?: Integer; ttl?: Duration }
+export interface AddOptions extends IdempotentOptions, TxAddOptions {}
+export interface TxAddOptions {
+  min?: Integer;
+  max?: Integer;
+  ttl?: Duration;
+  /** A JSON pointer, such as `'/stock'`, to the field of an existing document that holds the counter. */
+  field?: string;
+}
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
-export interface EnqueueOptions extends IdempotentOptions {
+export type JobName = { id: string; unique?: never } | { unique: string; id?: never };
+export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}
+export interface TxEnqueueOptions {
   delay?: Duration;
   runAt?: Date;
   group?: string;
@@ -253,7 +285,12 @@ export interface Job<T = unknown> {
   readonly group?: string;
   /** Aborted at the job's timeout, at the end of the shutdown's grace period, or when the job is lost. From then on, only `done` acknowledges the job. */
   readonly signal: AbortSignal;
-  /** Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages. */
+  /**
+   * Runs a function as `transaction` does, and acknowledges the job in its commit, so that its writes apply at most once
+   * per job. It outlasts outages.
+   */
+  done<R>(body: (tx: Tx) => R | Promise<R>): Promise<R>;
+  /** Acknowledges the job together with operations of the API. */
   done(ops?: Op[]): Promise<TxnResult>;
 }
 export interface EveryOptions {

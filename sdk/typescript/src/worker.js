@@ -1,5 +1,5 @@
 /** @import { Api } from './api.js' */
-/** @import { Job, Op, Payload, TxnResult, WorkOptions } from './types.js' */
+/** @import { Job, Op, Payload, Tx, Txn, TxnResult, WorkOptions } from './types.js' */
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { inspect } from 'node:util';
 import { milliseconds } from './duration.js';
@@ -7,6 +7,8 @@ import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { Bell, now, pause } from './time.js';
+import { transact } from './transaction.js';
+import { txOf } from './tx.js';
 
 /** How long a canceled handler has to return, and its outcome then has to commit at shutdown. */
 const exitTime = 3000;
@@ -175,23 +177,31 @@ export class Worker {
       interrupted = true;
       cancel.abort(reason);
     };
-    /** @type {Promise<TxnResult> | undefined} */
+    /** @type {Promise<unknown> | undefined} */
     let pending;
-    const commit = async (/** @type {Op[]} */ ops) => {
+    const limits = { timeout: Infinity, signal: this.#ending.signal };
+    const commit = async (/** @type {Txn} */ { then = [], ...txn }) => {
       acknowledging = true;
       try {
         /** @type {TxnResult} */
         const result = await this.api.operate('POST', '/v1/txn', {
-          op: 'txn', query: { values: 'json' }, body: { then: [...ops.map(encodeTxn), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
+          op: 'txn', query: { values: 'json' }, body: { ...txn, then: [...then, { op: 'ack', queue: this.queue, id, receipt }] }, ...limits,
         });
-        ended = true;
+        if (result.succeeded) ended = true;
+        else cancel.signal.throwIfAborted(); // nothing else limits the conflicts
         return { ...result, results: result.results.slice(0, -1) };
       } finally {
-        [acknowledging, pending] = [ended, undefined];
+        acknowledging = ended;
       }
     };
+    const done = async (/** @type {Op[] | ((tx: Tx) => unknown)} */ work) => (typeof work === 'function'
+      ? transact(this.api, (state) => work(txOf(state)), { ...limits, commit })
+      : commit({ then: work.map(encodeTxn) }));
     /** @type {Job<T>} */
-    const job = { id, attempt, group, value: valueOf(delivery), signal: cancel.signal, done: (ops = []) => pending = commit(ops) };
+    const job = {
+      id, attempt, group, value: valueOf(delivery), signal: cancel.signal,
+      done: (/** @type {Op[] | ((tx: Tx) => unknown)} */ work = []) => /** @type {never} */ (pending = done(work).finally(() => { pending = undefined; })),
+    };
     const shutdown = () => { interrupted ||= !cancel.signal.aborted; cancel.abort(this.#handling.signal.reason); };
     this.#handling.signal.addEventListener('abort', shutdown);
     let started = false;
@@ -217,7 +227,7 @@ export class Worker {
       const canceled = cancel.signal.aborted; // the handler may have returned only because of that
       await pending; // a plain acknowledgment must not overtake operations that the handler did not await
       if (!ended && canceled) throw cancel.signal.reason;
-      if (!ended) await commit([]);
+      if (!ended) await commit({});
     } catch (error) {
       const refund = !started || (interrupted && !delayed) || hasCode(error, 'job_lost');
       if (started) onError(error, job);

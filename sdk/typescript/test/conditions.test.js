@@ -21,7 +21,7 @@ const absentOrEmpty = [...absent, ''];
 const refuse = (values, names) => Object.fromEntries(names.split(' ').map((name) => [name, values]));
 
 const refused = {
-  ...refuse(absentOrEmpty, 'if ifRevision if_match if_none_match min max unique unchanged'),
+  ...refuse(absentOrEmpty, 'if ifRevision if_match if_none_match min max unique unchanged once'),
   ...refuse([...absentOrEmpty, []], 'guard'),
   // An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
   ...refuse(absent, 'prefix prefix64 equal in'),
@@ -83,6 +83,8 @@ const calls = {
   update: [(o) => trivet.update(key, () => 2, o)],
   updateMany: [(o) => trivet.updateMany([key], () => [2], o)],
   updateOnce: [(o) => trivet.updateOnce({ prefix: key, key }, [key], () => ({ values: [2] }), o)],
+  transaction: [(o) => trivet.transaction((tx) => tx.put(key, 2), o)],
+  cancelJob: [(o) => trivet.cancelJob(key, { unique: 'a' }, o)],
   patch: [(o) => trivet.patch(key, {}, o)],
   delete: [(o) => trivet.delete(key, o)],
   add: [(o) => trivet.add(key, 1, o)],

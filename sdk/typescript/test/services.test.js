@@ -214,7 +214,7 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
       trivet.updateMany(keys, () => [1, 2], { guard }),
       { code: 'guard_failed' },
     );
-    for (const result of [undefined, [1], [1, undefined], [1, 2, 3], [1, new Set()]])
+    for (const result of [undefined, [1], [1, 2, 3], [1, new Set()]])
       await assert.rejects(
         trivet.updateMany(keys, () => result),
         TypeError,

@@ -34,6 +34,16 @@ export async function usage(trivet: Trivet): Promise<number> {
   total += await trivet.updateOnce<number, number>(once, ['n'], ([n = 0]) => ({ values: [n], result: n }), { guard });
   total += (await trivet.updateOnce(once, ['n'], async (values) => ({ values, result: { n: 1 } }))).n;
   await trivet.updateOnce(once, ['n'], (values) => ({ values, ops: [{ op: 'delete', key: 'n' }] }));
+  total += await trivet.transaction(async (tx) => {
+    tx.put('n', 1, { ttl: '1h' });
+    tx.add('item', -1, { field: '/stock', min: 0 });
+    // @ts-expect-error A write of a transaction depends on what the transaction has read.
+    tx.put('n', 1, { ifRevision: 0 });
+    // @ts-expect-error A job has one name.
+    tx.cancelJob('q', { id: 'a', unique: 'b' });
+    return (await tx.get<number>('n'))?.value ?? 0;
+  }, { once, guard });
+  await trivet.work<number>('q', async (job) => { total += await job.done((tx) => (tx.add('n', job.value), 1)); });
   await trivet.add('n', 1, { idempotencyKey: headers.get('idempotency-key'), guard });
   // @ts-expect-error An update can write something else in each attempt.
   await trivet.update('n', () => 1, { idempotencyKey: 'a' });

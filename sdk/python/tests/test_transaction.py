@@ -1,0 +1,122 @@
+"""Transactions, and the updates and jobs that build on them. These tests need the same member as test_client.py."""
+
+import asyncio
+import threading
+import unittest
+import uuid
+from contextlib import suppress
+from functools import partial
+
+from trivet import AsyncClient, Client, Once, TrivetError
+
+
+class TransactionTest(unittest.TestCase):
+    def setUp(self):
+        self.name, self.client = str(uuid.uuid4()), Client(timeout=60)
+        self.addCleanup(self.client.close)
+        self.prefix = f"{self.name}/"
+        self.keys = [self.prefix + name for name in "abc"]
+
+    def values(self):
+        return [item and item.value for item in self.client.get_many(self.keys)]
+
+    def test_a_get_sees_earlier_puts_and_deletes_and_each_write_has_the_options_of_the_client(self):
+        def body(tx):
+            tx.enqueue(queue, 2, delay=3600, unique="new")
+            tx.cancel_job(queue, unique="old")
+            self.assertEqual(len(list(tx.list(self.prefix))), 2)
+            tx.put(a, value := {"n": 1}, ttl=3600)
+            value["n"] += 1
+            tx.get(a).value["n"] += 1
+            tx.put(a, tx.get(a).value, keep_ttl=True)
+            tx.delete(b)
+            tx.add(c, -3, field="/stock", min=0)
+            return [item and item.value for item in tx.get_many([a, b])]
+
+        client, queue, (a, b, c) = self.client, self.name, self.keys
+        client.put(b, 1)
+        client.put(c, {"stock": 5})
+        client.enqueue(queue, 1, unique="old")
+        self.assertEqual((client.transaction(body), self.values()), ([{"n": 1}, None], [{"n": 1}, None, {"stock": 2}]))
+        self.assertGreater(client.get(a).remaining, 0)
+        self.assertEqual(client.add(c, field="/stock").value, 3)
+        self.assertEqual([client.cancel_job(queue, unique=unique) for unique in ("old", "new")], [False, True])
+
+    def test_a_call_that_fails_prevents_the_commit_even_if_the_function_catches_its_error(self):
+        def body(mistake, tx):
+            tx.put(a, 1)
+            with suppress(Exception):
+                mistake(tx)
+
+        a, b, _ = self.keys
+        for mistake, expected in [
+            (lambda tx: list(tx.list(self.prefix)), "^bad_request"),
+            (lambda tx: tx.ops.append({"op": "delete", "prefix": b}) or tx.get(b), "^bad_request"),
+            (lambda tx: tx.add(b) or tx.get(b), "^bad_request"),
+            (lambda tx: tx.patch(a, {}), "^duplicate_key"),
+            (lambda tx: tx.query_page("missing"), "^not_found"),
+            (lambda tx: tx.get("k" * 5000), "key"),
+            (lambda tx: tx.put(b, {1}), "no JSON form"),
+            (lambda tx: tx.put(b, 1, if_revision=0), "if_revision"),
+        ]:
+            self.assertRaisesRegex((TrivetError, TypeError), expected, self.client.transaction, partial(body, mistake))
+        self.assertEqual(self.values(), [None] * 3)
+
+    def test_neither_a_result_nor_an_error_comes_from_a_state_that_never_existed(self):
+        def body(fail, tx):
+            if (first := tx.get(a).value) == 0:
+                self.client.update_many([a, b], lambda _: [-1, 1])
+            total = first + tx.get(b).value
+            if fail:
+                raise ValueError(total)
+            return total
+
+        a, b, _ = self.keys
+        self.client.put(a, 0)
+        self.assertEqual(self.client.transaction(partial(body, False)), 0)
+        self.client.put(a, 0)
+        self.assertRaisesRegex(ValueError, "^0$", self.client.transaction, partial(body, True))
+
+    def test_an_update_deletes_its_key_or_leaves_it_missing(self):
+        client, (a, b, c) = self.client, self.keys
+        client.update_many([a, b], lambda _: [1, 1])
+        client.update_many([a, c], lambda old: [n and n + 1 for n in old])
+        self.assertEqual(self.values(), [2, 1, None])
+        client.update(a, lambda _, tx: tx.delete(a))
+        client.update(b, lambda old, tx: tx.ops.append({"op": "delete", "key": b}) or old)
+        self.assertEqual(self.values(), [None] * 3)
+
+    def test_transactions_that_share_only_a_listing_take_turns(self):
+        async def append(tx):
+            runs.append(tx)
+            tx.put(f"{self.prefix}{uuid.uuid4()}", len([item async for item in tx.list(self.prefix)]))
+
+        async def burst():
+            async with AsyncClient(timeout=60) as client:
+                await asyncio.gather(*(client.transaction(append) for _ in range(60)))
+
+        runs = []
+        asyncio.run(burst())
+        self.assertEqual(len({item.value for item in self.client.list(self.prefix)}), 60)
+        self.assertLessEqual(len(runs), 3 * 60)
+
+    def test_a_request_and_a_job_apply_their_transaction_once(self):
+        def increment(tx):
+            if not (old := tx.get(key)):
+                client.put(key, 10)
+            tx.put(key, (old.value if old else 0) + 1)
+            return old and old.value
+
+        def handle(job):
+            stop.set()
+            results.append(job.done(increment))
+            try:
+                job.done(increment)
+            except TrivetError as error:
+                results.append(error.code)
+
+        client, key, stop, results = self.client, self.keys[0], threading.Event(), []
+        for body in (lambda tx: tx.enqueue(self.name, key) or "ordered", self.fail):
+            self.assertEqual(client.transaction(body, once=Once(self.prefix, "r")), "ordered")
+        client.work(self.name, handle, stop=stop)
+        self.assertEqual((results, self.values()[0]), ([10, "job_lost"], 11))

@@ -1,0 +1,192 @@
+"""The reads and the buffered writes of one attempt of a transaction."""
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from time import monotonic
+from typing import Any
+
+from ._api import Api
+from ._errors import TrivetError
+from ._json import Encoder
+from ._key_ranges import covered_by, overlap, written_by
+from ._values import BINARY, Item, escape, item_of, operations
+from ._writes import Fields, key_field
+
+MAX_OPERATIONS = 512  # the limit on a transaction's comparisons, and on its operations
+_REPLACING = ("put", "delete")
+_TTL_FIELDS = ("ttl", "ttl_pauses", "expires_at", "keep_lease")
+
+
+def _refusal(code: str, detail: str) -> TrivetError:
+    return TrivetError({"code": code, "status": 413 if code == "too_large" else 400, "detail": detail})
+
+
+def _check_size(count: int) -> None:
+    if count > MAX_OPERATIONS:
+        detail = f"a transaction may read at most {MAX_OPERATIONS} keys or pages, and write as many keys"
+        raise _refusal("too_large", detail)
+
+
+def _check_key(key: str) -> None:
+    if not key_field(key)["key64"]:
+        raise _refusal("bad_key", "the key is empty")
+
+
+def _copy(value: Any) -> Any:
+    """Copies parsed JSON. Its numbers keep their identity, by which the encoder finds their text."""
+    if isinstance(value, dict):
+        return {name: _copy(each) for name, each in value.items()}
+    return [_copy(each) for each in value] if isinstance(value, list) else value
+
+
+class TxState:
+    def __init__(self, api: Api, deadline: float, stop: Callable[[], bool] | None) -> None:
+        self.api, self.encoder, self._deadline, self._stop = api, Encoder(document=True), deadline, stop
+        self.stored: dict[str, Fields | None] = {}  # what the cluster had for each key that was loaded
+        self._pages: list[tuple[str, Fields]] = []  # the check of each page, with the name of its query or listing
+        self._writes: list[Fields] = []
+        self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
+        self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
+        self.over = False
+        self.responses = 0  # only one response is sure to show a state that has existed
+        self.refused: Exception | None = None  # the first error of a read or a write, which prevents the commit
+        self.read_failed = False  # if the cluster has failed a read, validating the others would probably fail too
+
+    def limits(self) -> dict[str, Any]:
+        return {"timeout": self._deadline - monotonic(), "stop": self._stop}
+
+    @contextmanager
+    def guarded(self) -> Iterator[None]:
+        """Runs a call of the `tx`. If it fails, the transaction does not commit, even if its function catches the error."""
+        try:
+            if self.over:
+                raise TypeError("a tx was used after its function had returned")
+            yield
+        except Exception as error:
+            self.refused = self.refused or error
+            self.read_failed |= isinstance(error, TrivetError) and error.problem.get("status", 500) >= 500
+            raise
+
+    async def get_many(self, keys: Sequence[str]) -> list[Item | None]:
+        """Returns the items of keys, as the earlier puts and deletes have left them."""
+        own = [self._own_write(key) for key in keys]
+        await self.load(key for key, op in zip(keys, own, strict=True) if not op)
+        found = [self._after(op) if op else self.stored[key] for key, op in zip(keys, own, strict=True)]
+        # The function may change a value in place, and then read its key again.
+        return [item_of(_copy(raw), raw.get("remaining_ms")) if raw else None for raw in found]
+
+    def _own_write(self, key: str) -> Fields | None:
+        _check_key(key)
+        op = self._writes[self._written[key]] if key in self._written else None
+        if self._in_ops(key) or (op and op["op"] not in _REPLACING):
+            detail = f"cannot read {key!r}: the result of its earlier write is not known until the commit"
+            raise _refusal("bad_request", detail)
+        return op
+
+    def _after(self, op: Fields) -> Fields | None:
+        """Returns what a get finds after a put or a delete, except that the version and the revisions are 0."""
+        if op["op"] == "delete":
+            return None
+        raw, value = {"key64": op["key64"], "version": 0, "create_revision": 0, "mod_revision": 0}, op["value64"]
+        try:
+            json.loads(b64decode(value).decode(), parse_int=str, parse_constant=int)  # refuses NaN and UTF-16
+            return raw | {"json": self.encoder.decode(b64decode(value), self.api.decimals)}
+        except (ValueError, RecursionError):
+            return raw | {"value64": value}
+
+    def _in_ops(self, key: str) -> bool:
+        if not self.ops:
+            return False
+        [own] = written_by([{"op": "put", "key": key}])
+        return any(overlap(own, written) for written in written_by(self.ops))
+
+    def writes(self, key: str) -> bool:
+        """Reports whether an operation may write the key."""
+        return key in self._written or self._in_ops(key)
+
+    async def load(self, keys: Iterable[str]) -> None:
+        """Reads the keys that were not read yet. The commit requires that they stay as they are."""
+        if unread := [key for key in dict.fromkeys(keys) if key not in self.stored]:
+            _check_size(len(self.stored) + len(self._pages) + len(unread))
+            for key, raw in zip(unread, await self.fetch(unread), strict=True):
+                self.stored.setdefault(key, raw)  # if concurrent gets have read the same key, the first one counts
+
+    async def fetch(self, keys: list[str]) -> list[Fields | None]:
+        """Reads keys in a request of their own, because a batch would lose the text of numbers."""
+        api = self.api
+        try:
+            if len(keys) == 1:
+                path = f"/v1/kv/{escape(keys[0])}?values=json"
+                response = await api.send("GET", path, repeatable=True, **self.limits())
+                remaining = {"remaining_ms": response.headers.get(b"trivet-remaining")}
+                found = [self.encoder.decode(response.content, api.decimals) | remaining]
+            else:
+                body = {"then": [{"op": "get", **key_field(key)} for key in keys]}
+                response = await api.send("POST", "/v1/txn?values=json", None, body, repeatable=True, **self.limits())
+                results = self.encoder.decode(response.content, api.decimals)["results"]
+                found = [None if raw["status"] == 404 else raw for raw in results]
+        except TrivetError as error:
+            if error.code == "too_large" and (half := len(keys) // 2):
+                return await self.fetch(keys[:half]) + await self.fetch(keys[half:])
+            if error.code != "key_not_found":
+                raise
+            found = [None]
+        self.responses += 1
+        return found
+
+    def begin_pages(self, *name: object) -> Callable[[str], None]:
+        """Begins a query or a listing, and returns the function that takes the check of each of its pages.
+
+        Its results do not reflect the writes of this transaction, so it is refused if it covers one that was made before
+        it began.
+        """
+        earlier = list(written_by([*self._writes, *self.ops]))
+
+        def add(check: str) -> None:
+            covered = covered_by(check)
+            _check_size(len(self.stored) + len(self._pages) + 1)
+            if any(overlap(written, covered) for written in earlier):
+                start = covered[0].encode("latin-1").decode(errors="replace")
+                detail = f"a query or list would not see the earlier writes of this tx to keys from {start!r}"
+                raise _refusal("bad_request", f"{detail}: make it before those writes")
+            self._pages.append((f"\0{name}", {"unchanged": check}))
+            self.responses += 1
+
+        return add
+
+    def encode(self, value: object) -> str:
+        """Returns a value in base64. The numbers that were read by key keep their text."""
+        return b64encode(value if isinstance(value, BINARY) else self.encoder.encode(value)).decode()
+
+    def write(self, op: Fields, key: str | None = None) -> None:
+        """Buffers an operation, which writes the key if there is one.
+
+        A put or delete replaces an earlier put or delete of its key. Any other write must be the only one to its key.
+        """
+        if key is None or key not in self._written:
+            _check_size(len(self._writes) + 1)
+            if key is not None:
+                _check_key(key)
+                self._written[key] = len(self._writes)
+            self._writes.append(op)
+            return
+        earlier = self._writes[self._written[key]]
+        if earlier["op"] not in _REPLACING or op["op"] not in _REPLACING:
+            raise _refusal(
+                "duplicate_key", f"cannot combine {earlier['op']} and {op['op']} of {key!r} in one transaction"
+            )
+        if op.pop("keep_lease", None):  # the TTL to keep is that of the earlier write
+            op |= {name: earlier[name] for name in _TTL_FIELDS if name in earlier}
+        self._writes[self._written[key]] = op
+
+    def operations(self) -> list[object]:
+        return [*self._writes, *operations(self.ops)]
+
+    def reads(self) -> list[tuple[str, Fields]]:
+        """Returns a comparison for each read, with its key or the name of its query or listing."""
+        return [
+            (key, key_field(key) | {"target": "mod_revision", "op": "==", "number": raw["mod_revision"] if raw else 0})
+            for key, raw in self.stored.items()
+        ] + self._pages

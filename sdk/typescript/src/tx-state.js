@@ -1,0 +1,284 @@
+/** @import { Api } from './api.js' */
+/** @import { NumberText } from './encoding.js' */
+/** @import { KeyRange } from './key-ranges.js' */
+/** @import { Compare, Item, Op, OpResult, RawItem, TxnResult } from './types.js' */
+/**
+ * @typedef {object} Read
+ * @property {RawItem & OpResult} [raw] It is undefined if the key is missing.
+ * @property {unknown} [texts] The document with strings for its numbers, if a double may change one of them.
+ */
+import { isUtf8 } from 'node:buffer';
+import { setImmediate } from 'node:timers/promises';
+import { encodeTxn, encodeValue, hasInexactNumber, itemOf, parse, parseNumbersAsText, segment } from './encoding.js';
+import { hasCode, orMissing, TrivetError } from './errors.js';
+import { coveredBy, overlap, writtenBy } from './key-ranges.js';
+import { originalNumbers } from './numbers.js';
+import { now } from './time.js';
+
+/** The limit on a transaction's comparisons, and on its operations. */
+const maxOperations = 512;
+
+/** @type {(code: string, detail: string) => TrivetError} */
+const refusal = (code, detail) => new TrivetError({ code, status: code === 'too_large' ? 413 : 400, detail });
+
+const tooLarge = () =>
+  refusal('too_large', `a transaction may read at most ${maxOperations} keys or pages, and write as many keys`);
+
+/** The reads and the buffered writes of one attempt of a transaction. */
+export class TxState {
+  /** @type {Map<string, Read>} */
+  #keys = new Map();
+  /** The check of each page, with the name of its query or listing. @type {[string, Compare][]} */
+  #pages = [];
+  /** @type {Op[]} */
+  #writes = [];
+  /** The index in `#writes` of each key's operation. @type {Map<string, number>} */
+  #written = new Map();
+  /** @type {Map<string, NumberText>} */
+  #numbers = new Map();
+  /** @type {Set<Promise<unknown>>} */
+  #pending = new Set();
+  #over = false;
+  /** The raw operations of `tx.ops`. The function may change this array until it returns. @type {Op[]} */
+  ops = [];
+  /** The number of responses that were read. Only one is sure to show a state that has existed. */
+  responses = 0;
+  /** The first error of a read or a write. It prevents the commit. @type {unknown} */
+  refused;
+  /** Set if the cluster has failed a read, in which case validating the others would probably fail too. */
+  readFailed = false;
+
+  /**
+   * @param {Api} api
+   * @param {number} deadline
+   * @param {AbortSignal} [signal]
+   */
+  constructor(api, deadline, signal) {
+    this.api = api;
+    this.deadline = deadline;
+    this.signal = signal;
+  }
+
+  limits() {
+    return { timeout: this.deadline - now(), signal: this.signal };
+  }
+
+  /**
+   * Runs a call of the `tx`. If it fails, the transaction does not commit, even if its function catches the error.
+   * @type {<T>(call: () => T) => T}
+   */
+  guarded(call) {
+    try {
+      if (this.#over) throw new TypeError('a tx was used after its function had returned: await each of its calls');
+      return call();
+    } catch (error) {
+      this.refused ??= error;
+      throw error;
+    }
+  }
+
+  /** Is `guarded` for a read. @type {<T>(call: () => Promise<T>) => Promise<T>} */
+  async reading(call) {
+    const result = this.guarded(call);
+    this.#pending.add(result);
+    try {
+      return await result;
+    } catch (error) {
+      this.refused ??= error;
+      this.readFailed ||= error instanceof TrivetError && (error.problem.status ?? 500) >= 500;
+      throw error;
+    } finally {
+      this.#pending.delete(result);
+    }
+  }
+
+  /** Returns the items of keys, as the earlier puts and deletes have left them. @type {<T>(keys: readonly string[]) => Promise<(Item<T> | undefined)[]>} */
+  async getMany(keys) {
+    const own = keys.map((key) => this.#ownWrite(key));
+    await this.load(keys.filter((_, i) => !own[i]));
+    return keys.map((key, i) => {
+      const { raw, texts } = own[i] ?? this.#keys.get(key) ?? {};
+      if (!raw) return undefined;
+      // The function may change the value in place, and then read the key again.
+      const item = /** @type {Item<never>} */ (itemOf({ ...raw, json: copy(raw.json) }));
+      if (texts !== undefined) this.#numbers.set(key, originalNumbers(item.value, texts));
+      return raw.remaining_ms === undefined ? item : { ...item, remaining: raw.remaining_ms };
+    });
+  }
+
+  /** @type {(key: string) => Read | undefined} */
+  #ownWrite(key) {
+    checkKey(key);
+    const op = this.#writes[this.#written.get(key) ?? -1];
+    if (this.#inOps(key) || (op && !replacesValue(op))) {
+      const detail = `cannot read ${JSON.stringify(key)}: the result of its earlier write is not known until the commit`;
+      throw refusal('bad_request', detail);
+    }
+    return op && (op.op === 'put' ? readOfPut(key, op.value64 ?? '') : {});
+  }
+
+  /** @param {string} key */
+  #inOps(key) {
+    const [range] = this.ops.length > 0 ? writtenBy({ op: 'put', key }) : [];
+    return range !== undefined && this.ops.flatMap(writtenBy).some((written) => overlap(written, range));
+  }
+
+  /** Reports whether an operation may write the key. @param {string} key */
+  writes(key) {
+    return this.#written.has(key) || this.#inOps(key);
+  }
+
+  /** Reads the keys that were not read yet. The commit requires that they stay as they are. @param {readonly string[]} keys */
+  async load(keys) {
+    const unread = [...new Set(keys)].filter((key) => !this.#keys.has(key));
+    if (unread.length === 0) return;
+    if (this.#keys.size + this.#pages.length + unread.length > maxOperations) throw tooLarge();
+    const reads = await this.fetch(unread);
+    // If concurrent gets have read the same key, the first one counts.
+    for (const [i, key] of unread.entries()) if (!this.#keys.has(key)) this.#keys.set(key, reads[i] ?? {});
+  }
+
+  /** Reads keys in a request of their own, because a batch would lose the text of numbers. @type {(keys: string[]) => Promise<Read[]>} */
+  async fetch(keys) {
+    const options = { ...this.limits(), query: { values: 'json' }, repeatable: true };
+    if (keys.length === 1) {
+      const found = await this.api.send('GET', `/v1/kv/${segment(keys[0] ?? '')}`, options).catch(orMissing);
+      const remaining = found?.response?.headers['trivet-remaining'];
+      const read = found ? readOf(found.body.toString()) : {};
+      if (read.raw && remaining !== undefined) read.raw.remaining_ms = Number(remaining);
+      this.responses++;
+      return [read];
+    }
+    let text;
+    try {
+      const body = { then: keys.map((key) => ({ op: 'get', key })) };
+      text = (await this.api.send('POST', '/v1/txn', { ...options, body })).body.toString();
+    } catch (error) {
+      if (!hasCode(error, 'too_large')) throw error;
+      const half = keys.length >> 1;
+      return [...(await this.fetch(keys.slice(0, half))), ...(await this.fetch(keys.slice(half)))];
+    }
+    this.responses++;
+    const texts = hasInexactNumber(text) ? /** @type {TxnResult} */ (parseNumbersAsText(text)).results : [];
+    return /** @type {{results: (RawItem & OpResult)[]}} */ (parse(text)).results.map((raw, i) =>
+      raw.status === 404 ? {} : { raw, texts: texts[i]?.json },
+    );
+  }
+
+  /** Returns what the cluster had for a key that was loaded. @param {string} key */
+  stored(key) {
+    return this.#keys.get(key)?.raw;
+  }
+
+  /**
+   * Begins a query or a listing, and returns the function that takes the check of each of its pages. Its results do
+   * not reflect the writes of this transaction, so it is refused if it covers one that was made before it began.
+   * @type {(...name: unknown[]) => (check: string) => void}
+   */
+  beginPages(...name) {
+    const earlier = [...this.#writes, ...this.ops].flatMap(writtenBy);
+    return (unchanged) => {
+      const covered = coveredBy(unchanged);
+      if (this.#keys.size + this.#pages.length >= maxOperations) throw tooLarge();
+      if (earlier.some((range) => overlap(range, covered))) {
+        const start = JSON.stringify(Buffer.from(covered[0], 'latin1').toString());
+        const detail = `a query or list would not see the earlier writes of this tx to keys from ${start}: make it before those writes`;
+        throw refusal('bad_request', detail);
+      }
+      this.#pages.push([`\0${name}`, { unchanged }]);
+      this.responses++;
+    };
+  }
+
+  /** Returns a value in base64. The numbers that were read from its key keep their text. @type {(value: unknown, key?: string) => string} */
+  encode(value, key = '') {
+    if (value === undefined) throw new TypeError('the value is undefined');
+    return Buffer.from(encodeValue(value, this.#numbers.get(key))).toString('base64');
+  }
+
+  /**
+   * Buffers an operation. A put or delete replaces an earlier put or delete of its key. Any other write must be the
+   * only one to its key.
+   * @param {Op} op
+   */
+  write(op) {
+    const key = 'key' in op ? checkKey(op.key) : undefined;
+    const at = (key === undefined ? undefined : this.#written.get(key)) ?? this.#writes.length;
+    const earlier = this.#writes[at];
+    if (at === maxOperations) throw tooLarge();
+    if (earlier && !(replacesValue(earlier) && replacesValue(op))) {
+      const detail = `cannot combine ${earlier.op} and ${op.op} of ${JSON.stringify(key)} in one transaction`;
+      throw refusal('duplicate_key', detail);
+    }
+    if (earlier && op.op === 'put' && op.keep_lease) {
+      // The TTL to keep is that of the earlier write.
+      const { ttl, ttl_pauses, expires_at, keep_lease } = earlier.op === 'put' ? earlier : {};
+      op = { ...op, ttl, ttl_pauses, expires_at, keep_lease };
+    }
+    if (key !== undefined) this.#written.set(key, at);
+    this.#writes[at] = op;
+  }
+
+  /**
+   * Ends the function's use of the `tx`. A read that was not awaited may be followed by a write that comes too late,
+   * which must prevent the commit of the others.
+   */
+  async close() {
+    this.#over = true;
+    Object.freeze(this.ops); // an operation that is added later would be lost, so adding it fails
+    if (this.#pending.size === 0) return;
+    await Promise.allSettled(this.#pending);
+    await setImmediate();
+  }
+
+  /** @returns {Op[]} */
+  operations() {
+    return [...this.#writes, ...this.ops.map(encodeTxn)];
+  }
+
+  /** Returns a comparison for each read, with its key or the name of its query or listing. @returns {[string, Compare][]} */
+  reads() {
+    /** @type {(entry: [string, Read]) => [string, Compare]} */
+    const compare = ([key, { raw }]) => [
+      key,
+      { key, target: 'mod_revision', op: '==', number: raw?.mod_revision ?? 0 },
+    ];
+    return [...Array.from(this.#keys, compare), ...this.#pages];
+  }
+}
+
+/** @param {Op} op */
+const replacesValue = (op) => op.op === 'put' || op.op === 'delete';
+
+/** @param {string} key */
+function checkKey(key) {
+  if (typeof key !== 'string') throw new TypeError(`a key must be a string, not ${typeof key}`);
+  if (key === '') throw refusal('bad_key', 'the key is empty');
+  return key;
+}
+
+/** Copies parsed JSON. Under Jest, `structuredClone` would return objects of another context. @type {(value: unknown) => unknown} */
+function copy(value) {
+  if (typeof value !== 'object' || value === null) return value;
+  if (Array.isArray(value)) return value.map(copy);
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, copy(each)]));
+}
+
+/** @type {(text: string) => Read} */
+const readOf = (text) => ({
+  raw: parse(text),
+  texts: hasInexactNumber(text) ? /** @type {RawItem} */ (parseNumbersAsText(text)).json : undefined,
+});
+
+/** Returns what a get finds after a put, except that the version and the revisions are 0. @type {(key: string, value64: string) => Read} */
+function readOfPut(key, value64) {
+  const bytes = Buffer.from(value64, 'base64');
+  const raw = { status: 200, key, version: 0, create_revision: 0, mod_revision: 0 };
+  try {
+    const text = isUtf8(bytes) ? bytes.toString() : '';
+    const json = parse(text);
+    return { raw: { ...raw, json }, texts: hasInexactNumber(`[${text}]`) ? parseNumbersAsText(text) : undefined };
+  } catch {
+    return { raw: { ...raw, value64 } };
+  }
+}

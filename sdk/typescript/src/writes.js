@@ -1,0 +1,48 @@
+// The fields of the writes that both a client and a transaction offer, so that their options mean the same in both.
+/** @import * as t from './types.js' */
+import { requireValues } from './conditions.js';
+import { duration } from './encoding.js';
+import { refuseUnknown } from './options.js';
+
+export const putOptions = ['ttl', 'ttlPauses', 'expiresAt', 'keepTtl', 'evictable'];
+export const addOptions = ['min', 'max', 'ttl', 'field'];
+export const enqueueOptions = ['delay', 'runAt', 'group', 'unique', 'replace'];
+
+/** @param {t.TxPutOptions} options */
+export const putFields = (options) => ({
+  ttl: duration(options.ttl),
+  ttl_pauses: options.ttlPauses || undefined,
+  expires_at: options.expiresAt?.toISOString(),
+  keep_lease: options.keepTtl || undefined,
+  evictable: options.evictable || undefined,
+});
+
+/** @param {t.TxEnqueueOptions} options */
+export const enqueueFields = (options) => ({
+  delay: duration(options.delay || undefined, 'delay'),
+  run_at: options.runAt?.toISOString(),
+  group: options.group ?? undefined,
+  unique: options.unique,
+  replace: options.replace || undefined,
+});
+
+/** @type {(key: string, delta: t.Integer, options: t.TxAddOptions) => t.Op} */
+export function addOperation(key, delta, options) {
+  const { field, min, max } = options;
+  const ttl = duration(options.ttl);
+  if (delta === undefined || delta === null) throw new TypeError(`the delta is ${delta}`);
+  if (!('field' in options)) return { op: 'add', key, delta, min, max, ttl };
+  if (typeof field !== 'string') throw new TypeError(`field must be a JSON pointer such as '/stock', not ${field}`);
+  if (ttl) throw new TypeError('an add to a field takes no ttl, because the document keeps its own');
+  return { op: 'patch', key, add: [{ field, delta, min, max }] };
+}
+
+/** @type {(queue: string, job: t.JobName) => t.Op} */
+export function cancelOperation(queue, job) {
+  refuseUnknown('the job', job, 'id', 'unique');
+  requireValues(job);
+  if (Object.keys(job).length !== 1 || typeof (job.id ?? job.unique) !== 'string') {
+    throw new TypeError('name the job by a string, as either { id } or { unique }');
+  }
+  return /** @type {t.Op} */ ({ op: 'delete_job', queue, ...job });
+}

@@ -1,0 +1,128 @@
+// Transactions, and the updates and jobs that build on them. These tests need the same member as client.test.js.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, test } from 'node:test';
+import { Trivet } from '../src/index.js';
+
+const trivet = new Trivet({ timeout: 60_000 });
+after(() => trivet.close());
+const valuesOf = async (keys) => (await trivet.getMany(keys)).map((item) => item?.value);
+const newKeys = (prefix = randomUUID()) => [`${prefix}/`, ...['a', 'b', 'c'].map((name) => `${prefix}/${name}`)];
+
+test('a get sees earlier puts and deletes, and each write has the options of the client', async () => {
+  const [prefix, a, b, c] = newKeys();
+  const queue = randomUUID();
+  await trivet.put(b, 1);
+  await trivet.put(c, { stock: 5 });
+  await trivet.enqueue(queue, 1, { unique: 'old' });
+  const seen = await trivet.transaction(async (tx) => {
+    tx.enqueue(queue, 2, { delay: '1h', unique: 'new' });
+    tx.cancelJob(queue, { unique: 'old' });
+    assert.equal((await Array.fromAsync(tx.list(prefix))).length, 2);
+    const value = { n: 1 };
+    tx.put(a, value, { ttl: '1h' });
+    value.n++;
+    (await tx.get(a)).value.n++;
+    tx.put(a, (await tx.get(a)).value, { keepTtl: true });
+    tx.delete(b);
+    tx.add(c, -3, { field: '/stock', min: 0 });
+    return (await tx.getMany([a, b])).map((item) => item?.value);
+  });
+  assert.deepEqual(
+    [seen, await valuesOf([a, b, c])],
+    [
+      [{ n: 1 }, undefined],
+      [{ n: 1 }, undefined, { stock: 2 }],
+    ],
+  );
+  assert.ok((await trivet.get(a)).remaining > 0);
+  assert.equal((await trivet.add(c, 1, { field: '/stock' })).value, 3);
+  const cancel = (unique) => trivet.cancelJob(queue, { unique });
+  assert.deepEqual([await cancel('old'), await cancel('new')], [false, true]);
+});
+
+test('a call that fails prevents the commit, even if the function catches its error', async () => {
+  const [prefix, a, b] = newKeys();
+  for (const [mistake, expected] of [
+    [(tx) => tx.list(prefix).next(), { code: 'bad_request' }],
+    [(tx) => (tx.ops.push({ op: 'delete', prefix: b }), tx.get(b)), { code: 'bad_request' }],
+    [(tx) => (tx.add(b), tx.get(b)), { code: 'bad_request' }],
+    [(tx) => tx.patch(a, {}), { code: 'duplicate_key' }],
+    [(tx) => tx.queryPage('missing'), { code: 'not_found' }],
+    [(tx) => tx.get('k'.repeat(5000)), { name: 'TrivetError' }],
+    [(tx) => tx.put(b, 1, { ifRevision: 0 }), TypeError],
+    [
+      (tx) =>
+        void tx
+          .get(b)
+          .then(() => tx.put(b, 1))
+          .catch(() => {}),
+      /await each/,
+    ],
+  ]) {
+    const body = async (tx) => {
+      tx.put(a, 1);
+      await Promise.try(mistake, tx).catch(() => {});
+    };
+    await assert.rejects(trivet.transaction(body), expected);
+  }
+  assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
+});
+
+test('neither a result nor an error comes from a state that never existed', async () => {
+  for (const end of [String, (sum) => Promise.reject(String(sum))]) {
+    const [, a, b] = newKeys();
+    let runs = 0;
+    const body = async (tx) => {
+      const first = (await tx.get(a))?.value ?? 0;
+      if (++runs === 1) await trivet.updateMany([a, b], () => [-1, 1]);
+      return end(first + (await tx.get(b)).value);
+    };
+    assert.equal(await trivet.transaction(body).catch(String), '0');
+  }
+});
+
+test('an update deletes its key, or leaves it missing', async () => {
+  const [, a, b, c] = newKeys();
+  await Promise.all([trivet.put(a, 1), trivet.put(b, 1)]);
+  await trivet.updateMany([a, c], (old) => old.map((n) => n && n + 1));
+  assert.deepEqual(await valuesOf([a, c]), [2, undefined]);
+  await trivet.update(a, (_, tx) => tx.delete(a));
+  await trivet.update(b, (old, tx) => (tx.ops.push({ op: 'delete', key: b }), old));
+  assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
+});
+
+test('transactions that share only a listing take turns', async () => {
+  const [prefix] = newKeys();
+  let runs = 0;
+  const append = async (tx) => {
+    runs++;
+    tx.put(prefix + randomUUID(), (await Array.fromAsync(tx.list(prefix))).length);
+  };
+  await Promise.all(Array.from({ length: 60 }, () => trivet.transaction(append)));
+  assert.equal(new Set(await Array.fromAsync(trivet.list(prefix), ({ value }) => value)).size, 60);
+  assert.ok(runs <= 3 * 60, `${runs} runs`);
+});
+
+test('a request and a job apply their transaction once', async () => {
+  const [prefix, a] = newKeys();
+  const queue = randomUUID();
+  const stop = new AbortController();
+  const order = (tx) => (tx.enqueue(queue, a), 'ordered');
+  for (const body of [order, assert.fail]) {
+    assert.equal(await trivet.transaction(body, { once: { prefix, key: 'r' } }), 'ordered');
+  }
+  const results = [];
+  const handle = async (job) => {
+    stop.abort();
+    const increment = async (tx) => {
+      const old = await tx.get(job.value);
+      if (!old) await trivet.put(a, 10);
+      tx.put(job.value, (old?.value ?? 0) + 1);
+      return old?.value;
+    };
+    results.push(await job.done(increment), await job.done(increment).catch(({ code }) => code));
+  };
+  await trivet.work(queue, handle, { signal: stop.signal });
+  assert.deepEqual([results, await valuesOf([a])], [[10, 'job_lost'], [11]]);
+});
