@@ -21,7 +21,7 @@ type IndexSpec struct {
 	// Unique makes a write fail with [ErrNotUnique] if another document has the same values, and
 	// with [ErrNotIndexable] if the document is invalid or a field has the wrong type.
 	Unique bool
-	// Fields holds one to four fields, in sort order.
+	// Fields holds one to six fields, in sort order.
 	Fields []IndexField
 	// Lenient makes the index skip a document that is invalid or has a field of the wrong type or size, so that
 	// no query finds it. By default a new index is strict: the write of such a document fails with

@@ -15,7 +15,8 @@ const (
 	MaxIndexes        = 64
 	maxIndexesPerKey  = 8
 	maxIndexNameBytes = 128
-	maxIndexFields    = 4
+	// An index has up to maxIndexFields fields, and below levelSixFields up to fewIndexFields.
+	maxIndexFields, fewIndexFields = 6, 4
 	// maxIndexedBytes limits the total size of the field values in one index entry.
 	maxIndexedBytes = 1024
 	// maxIndexedElements limits an indexed array, and maxIndexedArrayBytes the values of all its entries.

@@ -176,6 +176,11 @@ func checkIndexName(name string) *trivetpb.Problem {
 	return nil
 }
 
+const manyFieldsFeature = "indexes with more than four fields"
+
+// hasManyFields reports whether an index needs levelSixFields.
+func hasManyFields(spec *trivetpb.IndexSpec) bool { return len(spec.GetFields()) > fewIndexFields }
+
 func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	prefix := keyString(spec.Prefix)
 	if len(prefix) == 0 || len(prefix) > MaxKeyBytes {

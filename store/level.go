@@ -156,6 +156,8 @@ const (
 	levelCancel = 13
 	// levelWholeChecks makes a check cover values and the existence of a next page, and not pay for deleted keys.
 	levelWholeChecks = 13
+	// levelSixFields lets an index have six fields instead of four.
+	levelSixFields = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -196,6 +198,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	}
 	if c.GetReadReport() != nil {
 		return levelReads, readReportsFeature
+	}
+	if hasManyFields(c.GetIndexCreate()) {
+		return levelSixFields, manyFieldsFeature
 	}
 	if what := nextPagesIn(c.GetOp()); what != "" {
 		return levelWholeChecks, what

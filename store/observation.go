@@ -194,13 +194,15 @@ func (x *index) covered(q IndexQuery, last indextree.Entry) *trivetpb.Observatio
 	seen.Entries = entriesBetween(start, end)
 	seen.Entries.Index, seen.Entries.Definition = x.spec.Name, x.digest
 	for _, prefix := range prefixes {
-		seen.Entries.Prefixes = protowire.AppendString(seen.Entries.Prefixes, prefix)
+		seen.Entries.Prefixes = protowire.AppendString(seen.Entries.Prefixes, shortBound(prefix))
 	}
 	return seen
 }
 
 func entriesBetween(start, end entryBound) *trivetpb.EntryRange {
-	return &trivetpb.EntryRange{StartValues: []byte(start.values), StartKey: []byte(start.key), EndValues: []byte(end.values), EndKey: []byte(end.key)}
+	return &trivetpb.EntryRange{
+		StartValues: []byte(shortBound(start.values)), StartKey: []byte(start.key), EndValues: []byte(shortBound(end.values)), EndKey: []byte(end.key),
+	}
 }
 
 // entryBound is a position in an index. An empty key precedes all entries with the same values.
@@ -224,8 +226,11 @@ func maxBound(b, c entryBound) entryBound {
 	return b
 }
 
-// maxBoundBytes limits a prefix or bound of an EntryRange, which has at most one truncated value for each field.
-const maxBoundBytes = maxIndexFields*indextree.MaxValuesBytes + 1
+// maxBoundBytes limits a prefix or bound of an EntryRange. Apply enforces it, so it must never change.
+const maxBoundBytes = fewIndexFields*indextree.MaxValuesBytes + 1
+
+// shortBound truncates a prefix or bound. It is then still longer than any entry, so it sorts the same.
+func shortBound(values string) string { return values[:min(len(values), maxBoundBytes)] }
 
 // checkObservation validates a comparison that may have an observation.
 func checkObservation(c *trivetpb.Compare) *trivetpb.Problem {

@@ -23,7 +23,7 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "index COMMAND",
 		Short: "Create, query and drop indexes on JSON documents",
-		Long: `An index sorts the JSON documents under a key prefix by up to four fields, and
+		Long: `An index sorts the JSON documents under a key prefix by up to six fields, and
 can require their values to be unique. The cluster maintains it on every write.`,
 		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
   trivet index query email ann@example.com`,
