@@ -25,7 +25,8 @@ type restoreFlags struct {
 	replaceFlags
 	targetFlags
 	from, out, spool string
-	to, at, prefix   string
+	to, at           string
+	prefixes         []string
 	revision, index  uint64
 	force            bool
 }
@@ -46,8 +47,9 @@ gap there, the command fails and shows the last state that it can restore. If a
 wrong clock makes the time ambiguous, it fails and lists the choices.
 
 With --prefix and -o, write only the keys with that prefix, as JSON Lines for
-trivet load. They keep their deadline, or the rest of a TTL that pauses. Keys of
-locks and pools are left out. The exit status is 1 if there are no keys.
+trivet load. Repeat --prefix to read several prefixes at the same revision. The
+keys keep their deadline, or the rest of a TTL that pauses. Keys of locks and
+pools are left out. The exit status is 1 if there are no keys at all.
 
 If the target has several histories, the command loads each to show its start,
 end, size and ancestor, and exits with status 2. Choose one with --cluster.
@@ -71,8 +73,9 @@ admin token, unless the backup has it or this command uses it.`,
 	flags.Uint64Var(&f.revision, "revision", 0, "last revision to include")
 	flags.Uint64Var(&f.index, "index", 0, "last log entry to include")
 	flags.StringVarP(&f.out, "output", "o", "", "write a file instead of changing the cluster; - for standard output")
-	flags.StringVar(&f.prefix, "prefix", "", "with -o: write only the keys with this prefix, as input for trivet load")
+	flags.StringArrayVar(&f.prefixes, "prefix", nil, "with -o: write only the keys with this prefix, as input for trivet load (repeatable)")
 	cli.NotFromEnv(cmd, "prefix")
+	cli.KeepWhitespace(cmd, "prefix")
 	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is of another kind")
 	for _, flag := range []string{"to", "at", "revision", "index"} {
 		cli.NotFromEnv(cmd, flag) // TRIVET_TO belongs to trivet backup run
@@ -134,7 +137,7 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if f.from == "" {
 		return cli.Failf(cli.ExitUsage, "--from is missing: specify the directory or bucket that contains the backup")
 	}
-	if f.prefix != "" && f.out == "" {
+	if len(f.prefixes) > 0 && f.out == "" {
 		return cli.Failf(cli.ExitUsage, "--prefix requires -o FILE; trivet load FILE --if-absent then adds the keys to a cluster")
 	}
 	if f.tokens && f.out != "" {
@@ -180,7 +183,7 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if len(series) > 1 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using archive %s\n", archive.Name)
 	}
-	if f.prefix != "" {
+	if len(f.prefixes) > 0 {
 		return f.exportPrefix(ctx, cmd, archive, m)
 	}
 	var r backup.Restored
@@ -247,7 +250,7 @@ func warnSkipped(w io.Writer, skipped []error) {
 // It also prints the revision, unless the command's text summary will.
 func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	warnSkipped(w, r.Skipped)
-	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // otherwise, the command's summary gives the revision
+	if len(f.prefixes) == 0 && (f.out == "" || f.out == "-" || f.JSON) { // otherwise, the command's summary gives the revision
 		fmt.Fprintf(w, "trivet: the backup has revision %d, with %d keys, as of %s\n", r.Revision, r.Keys, moment(r.At))
 	}
 	if r.CreatedAt != 0 {

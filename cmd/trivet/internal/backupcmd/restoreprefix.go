@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +21,7 @@ import (
 
 // mayReplaceOutput returns an error if the output file must not be overwritten.
 func (f *restoreFlags) mayReplaceOutput() error {
-	if f.prefix == "" {
+	if len(f.prefixes) == 0 {
 		return mayReplace(f.out)
 	}
 	return mayReplaceKind(f.out, "a file of exported keys", func(r io.Reader) bool {
@@ -41,7 +43,7 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 		p := cli.NewProgress(stderr, "")
 		r, err = archive.View(ctx, m, func(v *store.View) (err error) {
 			p.End()
-			exported, err = kvfile.Export(w, v, f.prefix)
+			exported, err = kvfile.Export(w, v, f.prefixes...)
 			return err
 		}, func(entries uint64) { p.Show("applied %d log entries", entries) })
 		if p.End(); err != nil {
@@ -52,7 +54,10 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 			fmt.Fprintf(stderr, "trivet: left out %s of locks and pools\n", cli.Plural(int64(exported.LeftOut), "key"))
 		}
 		if exported.Keys == 0 {
-			return fmt.Errorf("no key to restore begins with %q at revision %d, as of %s, so nothing was written: if they were deleted, pass an earlier time or revision as --to", f.prefix, r.Revision, moment(r.At))
+			return fmt.Errorf("no key to restore begins with %s at revision %d, as of %s, so nothing was written: if they were deleted, pass an earlier time or revision as --to", anyOf(f.prefixes), r.Revision, moment(r.At))
+		}
+		if len(exported.Empty) > 0 {
+			fmt.Fprintf(stderr, "trivet: no key begins with %s at revision %d\n", anyOf(exported.Empty), r.Revision)
 		}
 		return nil
 	}
@@ -75,4 +80,12 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 	}
 	_, err = fmt.Fprintf(summary, "exported %s of revision %d, as of %s\n", cli.Plural(int64(exported.Keys), "key"), r.Revision, moment(r.At))
 	return err
+}
+
+func anyOf(prefixes []string) string {
+	var quoted []string
+	for _, prefix := range prefixes {
+		quoted = append(quoted, strconv.Quote(prefix))
+	}
+	return strings.Join(quoted, " or ")
 }

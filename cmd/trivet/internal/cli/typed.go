@@ -24,9 +24,11 @@ var typedByType = map[string]func(string) (string, error){
 // NormalizeFlags makes the flags of a command and its subcommands accept informally written values.
 func NormalizeFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if plain := typedByType[f.Value.Type()]; plain != nil {
+		switch plain := typedByType[f.Value.Type()]; {
+		case f.Value.Type() == "string", f.Annotations[whitespaceAnnotation] != nil:
+		case plain != nil:
 			f.Value = typedValue{f.Value, plain}
-		} else if f.Value.Type() != "string" {
+		default:
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
 		}
 		if f.DefValue == "0" || f.DefValue == "0s" || f.DefValue == "[]" {
@@ -36,6 +38,13 @@ func NormalizeFlags(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		NormalizeFlags(sub)
 	}
+}
+
+const whitespaceAnnotation = "keep-whitespace"
+
+// KeepWhitespace leaves the values of a repeatable flag unchanged, like that of a string flag.
+func KeepWhitespace(cmd *cobra.Command, flag string) {
+	_ = cmd.Flags().SetAnnotation(flag, whitespaceAnnotation, []string{}) // fails only if there is no such flag
 }
 
 // NeedValues makes flags reject an empty value, which usually comes from an unset variable. Use it

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
+	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -31,17 +34,20 @@ type Exported struct {
 	// Keys is the number of keys written. LeftOut is the number skipped because they belong to a lock or a
 	// pool.
 	Keys, LeftOut uint64
+	// Empty lists the prefixes under which no key was written.
+	Empty []string
 }
 
-// Export writes the keys with a prefix as JSON Lines for Read, each with its expiry: a fixed time, the rest of a
-// TTL that pauses, or a whole real-time TTL and the time at which it ends. It leaves out the keys of locks and of
+// Export writes the keys with any of the prefixes, in order, as JSON Lines for Read. Each has its expiry: a fixed time,
+// the rest of a TTL that pauses, or a whole real-time TTL and the time at which it ends. It leaves out the keys of locks and of
 // pools; loading a pool's keys would prevent creating that pool again.
-func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error) {
+func Export(w io.Writer, view *store.View, prefixes ...string) (n Exported, err error) {
 	out := bufio.NewWriter(w)
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
 	nowMS := uint64(time.Now().UnixMilli())
-	for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
+	n.Empty = slices.Clone(prefixes)
+	for item := range itemsUnder(view, prefixes) {
 		if view.OfLockOrPool(item) {
 			n.LeftOut++
 			continue
@@ -61,8 +67,27 @@ func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error
 			return n, err
 		}
 		n.Keys++
+		n.Empty = slices.DeleteFunc(n.Empty, func(prefix string) bool { return strings.HasPrefix(item.Key, prefix) })
 	}
 	return n, out.Flush()
+}
+
+// itemsUnder returns the items with any of the prefixes, each once, even if the prefixes overlap.
+func itemsUnder(view *store.View, prefixes []string) iter.Seq[store.Item] {
+	return func(yield func(store.Item) bool) {
+		var outer string
+		for i, prefix := range slices.Sorted(slices.Values(prefixes)) {
+			if i > 0 && strings.HasPrefix(prefix, outer) {
+				continue
+			}
+			outer = prefix
+			for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
+				if !yield(item) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func textOrBinary(s string) (*string, []byte) {
