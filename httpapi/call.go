@@ -56,6 +56,10 @@ type call struct {
 	// id and guards come from the headers of a write; see identity.go.
 	id     request.Identity
 	guards []*trivetpb.Guard
+	// op is the request's single operation, if it has one, and batchWork describes a slow batch. Both are for the
+	// log of slow requests.
+	op        *trivetpb.Op
+	batchWork *workSummary
 
 	// revision is the value of Trivet-Revision; 0 means the current revision of the store.
 	revision uint64

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/trivetpb"
 )
 
 const (
@@ -86,4 +88,26 @@ func TestSlowRequestsDoNotFloodTheLog(t *testing.T) {
 	left, ok := l.allow(at.Add(slowLogPause))
 	require.True(t, ok)
 	require.EqualValues(t, 5, left)
+}
+
+func TestTheRecordOfASlowRequestNamesItsTokenAndItsWork(t *testing.T) {
+	for _, c := range []struct{ path, body, want string }{
+		{"/v1/kv/secret?add=1", "", `name=shop ops=add`},
+		{"/v1/indexes/price/query", `{"equal":["secret"]}`, `name=shop index=price`},
+		{"/v1/queues/mail/jobs", `{"json":"secret"}`, `name=shop ops=enqueue queue=mail`},
+		{"/v1/txn", `{"then":[{"op":"get","key":"secret"}]}`, `name=shop ops="get txn"`},
+		{
+			"/v1/batch", `{"ops":[{"op":"get","key":"secret"},{"op":"get","key":"secret"},{"op":"query","index":"price","query":{}},
+				{"op":"txn","then":[{"op":"enqueue","queue":"mail","json":"secret"}]}]}`,
+			`name=shop ops="get:2 enqueue query txn" index=price queue=mail`,
+		},
+	} {
+		node := newSoloNode()
+		token := node.withToken(t, 0, &trivetpb.APIToken{Name: "shop", Admin: true})
+		d := openDoor(t, node, Config{SlowRequest: time.Nanosecond})
+		d.do("POST", c.path, c.body, token)
+		d.shutDown()
+		require.Contains(t, d.log.String(), c.want+"\n")
+		require.NotContains(t, d.log.String(), "secret")
+	}
 }

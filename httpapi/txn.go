@@ -55,6 +55,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 }
 
 func readTxn(c *call, op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetpb.Result, *trivetpb.Problem) {
+	c.op = op
 	if p := c.mayDo(op); p != nil {
 		return nil, p
 	}
