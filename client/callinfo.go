@@ -11,8 +11,10 @@ import (
 type CallInfo struct {
 	// Op names the operation. It never contains a key, so it can be a metric label. A batched call is
 	// get, put, delete, delete_range, add, count, list, query, txn, touch, patch, enqueue, job or receive.
-	// Any other call has its method and route, such as "POST /v1/locks".
+	// Any other call, except a query, has its method and route, such as "POST /v1/locks".
 	Op string
+	// Index is the name of the index that the call queries or manages, if any.
+	Index string
 	// Description is the call as errors name it, such as `put "carts/7"`.
 	Description string
 	Start       time.Time
@@ -36,6 +38,9 @@ var opNames = [...]string{
 // doObserved is batcher.do, and also reports the call to Config.OnCall.
 func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	info := CallInfo{Op: opNames[a.kind], Description: a.name(), Start: time.Now()}
+	if a.kind == queryCall {
+		info.Index = a.key
+	}
 	br.mu.Lock()
 	info.Queued = br.waiting
 	br.mu.Unlock()
@@ -57,8 +62,15 @@ func (c *Client) observe(ctx context.Context, r *request, start time.Time, err e
 		return
 	}
 	route := strings.SplitN(r.path, "/", 4)
-	c.cfg.OnCall(ctx, CallInfo{
+	info := CallInfo{
 		Op: r.method + " " + strings.Join(route[:min(len(route), 3)], "/"), Description: r.op,
 		Start: start, Duration: time.Since(start), FailedAttempts: r.failedAttempts, Err: err,
-	})
+	}
+	if rest, ok := strings.CutPrefix(r.path, "/v1/indexes/"); ok {
+		var action string
+		if info.Index, action, _ = strings.Cut(rest, "/"); action == "query" {
+			info.Op = opNames[queryCall]
+		}
+	}
+	c.cfg.OnCall(ctx, info)
 }

@@ -37,3 +37,15 @@ func TestOnCallAndTransportSeeTheCallersContext(t *testing.T) {
 		})
 	}
 }
+
+func TestOnCallNamesTheIndex(t *testing.T) {
+	var calls [][2]string
+	s := transportFunc(func(r *http.Request) (*http.Response, error) { return refusal(r, 400, "bad_request", "") })
+	c := open(t, client.Config{Transport: s, DisableDiscovery: true, OnCall: func(_ context.Context, call client.CallInfo) {
+		calls = append(calls, [2]string{call.Op, call.Index})
+	}})
+	_, _ = c.QueryPage(t.Context(), "by-price", client.Query{})
+	_, _ = c.Index(t.Context(), "by-name")
+	_, _ = c.Get(t.Context(), "v1/indexes/key")
+	require.Equal(t, [][2]string{{"query", "by-price"}, {"GET /v1/indexes", "by-name"}, {"get", ""}}, calls)
+}

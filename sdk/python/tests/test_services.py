@@ -485,6 +485,13 @@ class HookTest(ServiceTest):
         self.assertEqual({call.op: call.error.code for call in calls if call.error}, {"put": "precondition_failed"})
         self.assertGreater(calls[0].failed_attempts, 0)
 
+    def test_names_a_query_and_its_index(self) -> None:
+        calls: list[CallInfo] = []
+        with Client(on_call=calls.append) as client:
+            self.assertRaises(TrivetError, client.query_page, "no-such.index")
+            client.get("v1/indexes/key")
+        self.assertEqual([(call.op, call.index) for call in calls], [("query", "no-such.index"), ("get", None)])
+
     def test_reports_a_canceled_call(self) -> None:
         async def cancel() -> None:
             async with AsyncClient(on_call=calls.append) as tasks:

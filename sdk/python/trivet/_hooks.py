@@ -10,6 +10,7 @@ from ._attempt import Call
 from ._errors import TrivetError, log
 
 _TRACEPARENT = re.compile("(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")
+_INDEX = re.compile("/v1/indexes/([^/?]+)")
 
 
 @dataclass(frozen=True)
@@ -28,6 +29,8 @@ class CallInfo:
     """The attempts that were retried or left unanswered."""
     error: TrivetError | None
     """A missing key is no error, and a canceled call has the code `aborted`. The message may contain a key."""
+    index: str | None = None
+    """The name of the index that the call queries or manages, if any."""
 
 
 def _operation(call: Call) -> str:
@@ -43,6 +46,8 @@ def _operation(call: Call) -> str:
             return method.lower()
         case _, ["txn"]:
             return "txn"
+        case _, ["indexes", _, "query"]:
+            return "query"
         case "POST", ["queues", _, "receive"]:
             return "receive"
         case "POST", ["queues", _, "jobs", *job]:
@@ -87,9 +92,10 @@ class Hooks:
             return
         op, duration = call.label or _operation(call), time.monotonic() - began
         missed = error and error.code == "key_not_found" and op in ("get", "touch")
+        index = found[1] if (found := _INDEX.match(call.target)) else None
         try:
             self.on_call(
-                CallInfo(op, time.time() - duration, duration, call.failed_attempts, None if missed else error)
+                CallInfo(op, time.time() - duration, duration, call.failed_attempts, None if missed else error, index)
             )
         except Exception:
             log.exception("the hook on_call has failed")

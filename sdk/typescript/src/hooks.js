@@ -16,6 +16,7 @@ function operation({ method, path, label }) {
   if (resource === 'kv')
     return method !== 'POST' ? method.toLowerCase() : new URLSearchParams(query).has('add') ? 'add' : 'touch';
   if (resource === 'txn') return resource;
+  if (resource === 'indexes' && part === 'query') return part;
   if (resource === 'queues' && method === 'POST' && part === 'receive') return part;
   if (resource === 'queues' && method === 'POST' && part === 'jobs') return job === undefined ? 'enqueue' : 'job';
   return `${method} /${version}${resource ? `/${resource}` : ''}`;
@@ -51,6 +52,7 @@ export function observe(call, result, onCall) {
     void guarded('onCall', () =>
       onCall({
         op: operation(call),
+        index: /^\/v1\/indexes\/([^/?]+)/.exec(call.path)?.[1],
         start,
         duration: now() - began,
         failedAttempts: call.failedAttempts ?? 0,

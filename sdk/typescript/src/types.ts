@@ -36,6 +36,8 @@ export interface Options {
 export interface CallInfo {
   /** Such as `get`, `txn` or `POST /v1/locks`. It never contains a key. */
   op: string;
+  /** The name of the index that the call queries or manages, if any. */
+  index?: string;
   start: Date;
   /** Includes queueing and retries. */
   duration: number;

@@ -355,3 +355,14 @@ describe('the test server', { concurrency: true, timeout: 120_000 }, () => {
     );
   });
 });
+
+test('onCall names a query and its index', async (t) => {
+  const calls = [];
+  const client = own(t, { onCall: ({ op, index }) => calls.push([op, index]) });
+  await assert.rejects(client.queryPage('no-such.index', {}), { code: 'not_found' });
+  await client.get('v1/indexes/key');
+  assert.deepEqual(calls, [
+    ['query', 'no-such.index'],
+    ['get', undefined],
+  ]);
+});
