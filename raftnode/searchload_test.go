@@ -190,20 +190,28 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.IndexDrop{Name: "docs"},
 		&trivetpb.QuotaSet{Prefix: docs.Start, LimitBytes: uint64(g.rnd.Intn(3) << 10)},
 		&trivetpb.RestoreAbort{Upload: 1},
-		&trivetpb.ReadReport{Keys: [][]byte{key, fmt.Append(nil, "cache/", g.rnd.Intn(32))}},
+		&trivetpb.ReadReport{Keys: [][]byte{key, g.cacheKey()}},
 	} {
 		commands = append(commands, wrapIn(new(trivetpb.Command), m))
 	}
 	return commands
 }
 
-// cacheCommand keeps a small cache full, and resizes it, so that both writes and background work evict keys.
+func (g *commandSource) cacheKey() []byte {
+	n := g.rnd.Intn(32)
+	return fmt.Appendf(nil, "cache/%d/%d", n%3, n)
+}
+
+// cacheCommand keeps a small cache and its children full, and resizes them, so that both writes and background work evict keys.
 func (g *commandSource) cacheCommand() *trivetpb.Command {
 	if g.rnd.Intn(5) == 0 {
-		return wrapIn(new(trivetpb.Command), &trivetpb.QuotaSet{Prefix: []byte("cache/"), LimitBytes: oneOf[uint64](g.rnd, 500, 1500)})
+		return wrapIn(new(trivetpb.Command), oneOf(g.rnd,
+			&trivetpb.QuotaSet{Prefix: []byte("cache/"), LimitBytes: oneOf[uint64](g.rnd, 500, 1500)},
+			&trivetpb.QuotaSet{Prefix: []byte("cache/"), LimitBytes: oneOf[uint64](g.rnd, 0, 300, 700), Each: true},
+			&trivetpb.QuotaSet{Prefix: []byte("cache/0/"), LimitBytes: oneOf[uint64](g.rnd, 0, 200, 1000)}))
 	}
 	put := &trivetpb.PutOp{
-		Key: fmt.Append(nil, "cache/", g.rnd.Intn(32)), Value: make([]byte, g.rnd.Intn(300)), TtlMs: oneOf[uint64](g.rnd, 0, 5000), Evictable: true,
+		Key: g.cacheKey(), Value: make([]byte, g.rnd.Intn(300)), TtlMs: oneOf[uint64](g.rnd, 0, 5000), Evictable: true,
 	}
 	return wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), put))
 }

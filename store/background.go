@@ -1,6 +1,9 @@
 package store
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // Background work is work that no request waits for: processing deadlines, building indexes, counting a prefix
 // for its quota, removing stale index entries, evicting keys, and applying a queue's retention. The leader proposes Expire
@@ -55,6 +58,14 @@ func (a *applier) steps() (steps []step) {
 			steps = append(steps, func(until uint64) { a.countUntil(q, until) })
 		}
 	}
+	for _, q := range a.childQuotas {
+		if q.Counting() {
+			steps = append(steps, func(until uint64) { a.countChildren(q, until) })
+		}
+		if q.unswept != "" {
+			steps = append(steps, func(until uint64) { a.sweepChildren(q, until) })
+		}
+	}
 	for _, x := range a.indexes {
 		if x.building() {
 			steps = append(steps, func(until uint64) { a.buildUntil(x, until) })
@@ -65,7 +76,8 @@ func (a *applier) steps() (steps []step) {
 
 // hasSteps reports whether there is background work other than processing deadlines.
 func (st *state) hasSteps() bool {
-	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil || st.hasExcess()
+	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil || st.hasExcess() ||
+		slices.ContainsFunc(st.childQuotas, (*childQuota).hasSteps)
 }
 
 func (a *applier) classesDue() (n int) {

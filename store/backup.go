@@ -144,7 +144,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.table.Fill(st.tree)
 	in.loadIndexes(st)
 	st.loadQueues()
-	st.quotas = in.restoredQuotas
+	st.quotas, st.childQuotas = in.restoredQuotas, in.restoredChildQuotas()
 	st.recountShared()
 	st.readyTimes = in.rest.readyTimes
 	st.revision = in.header.Revision

@@ -53,7 +53,7 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 	case *trivetpb.Command_IndexDrop:
 		return checkIndexName(c.IndexDrop.Name)
 	case *trivetpb.Command_QuotaSet:
-		return checkQuotaPrefix(c.QuotaSet.Prefix)
+		return checkQuotaSet(c.QuotaSet)
 	case *trivetpb.Command_ReadReport:
 		return checkReadReport(c.ReadReport)
 	case *trivetpb.Command_Advance:

@@ -20,8 +20,9 @@ type cow[K cmp.Ordered, V any] struct {
 	frozen *sortedMap[K, V]
 }
 
-func newCOW[K cmp.Ordered, V any]() cow[K, V] {
-	m := new(sortedMap[K, V])
+func newCOW[K cmp.Ordered, V any]() cow[K, V] { return cowOf(new(sortedMap[K, V])) }
+
+func cowOf[K cmp.Ordered, V any](m *sortedMap[K, V]) cow[K, V] {
 	return cow[K, V]{m: m, calls: btreeOf(m)}
 }
 

@@ -35,7 +35,7 @@ type scope struct {
 
 var storeScope = scope{ranges: []agetree.Range{{}}, ttls: true, entries: true}
 
-func (st *state) shareScope() scope { return scope{ranges: st.quotas.uncovered(), ttls: true} }
+func (st *state) shareScope() scope { return scope{ranges: st.allQuotas().uncovered(), ttls: true} }
 
 func (q *PrefixQuota) scope() scope {
 	return scope{ranges: []agetree.Range{q.keys()}, entries: q.Indexes}
@@ -74,7 +74,7 @@ func (a *applier) fitShare() *trivetpb.Problem {
 	var added, removed agetree.Size
 	for i := a.mark; i < a.history.changes.n; i++ {
 		c := a.history.changes.at(i)
-		if key := c.chain.Key(); !a.quotas.cover(key) {
+		if key := c.chain.Key(); !a.covered(key) {
 			if c.v.Evictable() {
 				added = added.Plus(evictableSize(key, c.v))
 			}

@@ -61,7 +61,7 @@ func requireEvictablesSound(t require.TestingT, st *state) {
 		if v := c.Newest(); v.Evictable() {
 			size := evictableSize(c.Key(), v)
 			count, all, classes[sizeClass(size.Bytes)] = count+1, all.Plus(size), classes[sizeClass(size.Bytes)].Plus(size)
-			if !st.quotas.cover(c.Key()) {
+			if !st.covered(c.Key()) {
 				shared = shared.Plus(size)
 			}
 			for i := range st.quotas {

@@ -57,7 +57,7 @@ func (st *state) addEvictable(c *keyindex.Chain, v *keyindex.Version, lastUse ui
 	e, size := &st.evictables, evictableSize(c.Key(), v)
 	e.classes[sizeClass(size.Bytes)].Insert(c, lastUse, size)
 	e.all = e.all.Plus(size)
-	if !st.quotas.cover(c.Key()) {
+	if !st.covered(c.Key()) {
 		e.shared = e.shared.Plus(size)
 	}
 	st.totals.evictables++
@@ -67,7 +67,7 @@ func (st *state) removeEvictable(key string, v *keyindex.Version) {
 	e, size := &st.evictables, evictableSize(key, v)
 	e.classes[sizeClass(size.Bytes)].Delete(key)
 	e.all = e.all.Minus(size)
-	if !st.quotas.cover(key) {
+	if !st.covered(key) {
 		e.shared = e.shared.Minus(size)
 	}
 	st.totals.evictables--
@@ -77,7 +77,7 @@ func (st *state) removeEvictable(key string, v *keyindex.Version) {
 func (st *state) recountShared() {
 	e := &st.evictables
 	e.shared = agetree.Size{}
-	for _, r := range st.quotas.uncovered() {
+	for _, r := range st.allQuotas().uncovered() {
 		for i := range e.classes {
 			e.shared = e.shared.Plus(e.classes[i].Size(r))
 		}
@@ -102,9 +102,22 @@ func (st *state) unevictable() uint64 {
 // beyond returns by how much used exceeds limit, or 0.
 func beyond(used, limit uint64) uint64 { return used - min(used, limit) }
 
-// cover reports whether the key is under a prefix with a quota.
-func (all prefixQuotas) cover(key string) bool {
-	return slices.ContainsFunc(all, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) })
+// covered reports whether the key is under a prefix with a quota of either kind.
+func (st *state) covered(key string) bool {
+	return slices.ContainsFunc(st.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) }) ||
+		slices.ContainsFunc(st.childQuotas, func(q *childQuota) bool { return strings.HasPrefix(key, q.Prefix) })
+}
+
+// allQuotas returns the quotas of both kinds, sorted by prefix. A child quota has the limit 0 there, because any of
+// its children may be full.
+func (st *state) allQuotas() prefixQuotas {
+	all := slices.Clip(st.quotas)
+	for _, q := range st.childQuotas {
+		i, _ := all.find(q.Prefix)
+		all = slices.Insert(all, i, q.PrefixQuota)
+		all[i].LimitBytes = 0
+	}
+	return all
 }
 
 // uncovered returns the ranges of the keys that are under no prefix with a quota.

@@ -42,6 +42,7 @@ const (
 
 	hashCapacity    = 'c'
 	hashPrefixQuota = 'Q'
+	hashChildQuota  = 'q'
 
 	hashAPIToken  = 'T'
 	hashHadTokens = 't'
@@ -116,7 +117,7 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 // sessions, cached results, indexes, the upload, and the ID and token counters, among others. It is 0 if there
 // are none, so the state hash then matches that of releases without them.
 func (st *state) restHash() uint64 {
-	rest := st.totals.rest + st.lineage.hash() + st.settings.Capacity.hash() + st.quotas.hash()
+	rest := st.totals.rest + st.lineage.hash() + st.settings.Capacity.hash() + st.quotas.hash() + st.childQuotas.hash()
 	for _, x := range st.indexes {
 		rest += x.hash()
 	}

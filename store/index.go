@@ -191,6 +191,7 @@ func (st *state) uncharge(x *index) {
 		st.quotas[i].UsedBytes -= x.quotaBytes[st.quotas[i].Prefix]
 	}
 	clear(x.quotaBytes)
+	st.childQuotas.recountWithout(x)
 }
 
 // setEntries replaces what an index holds for a key. If it returns false, no other key has any of the new
@@ -202,6 +203,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (mayb
 	added := x.charge(st.settings.Level) - before // wraps around if the charge shrinks
 	st.totals.indexBytes += added
 	st.quotas.chargeEntries(x, c.Key(), added)
+	st.chargeChildEntries(c.Key(), added)
 	for values := range x.entriesIn(old.values) {
 		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}

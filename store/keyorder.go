@@ -146,6 +146,7 @@ func (k *keyOrder) finishKey() error {
 	k.in.totals.addLastRead(k.chain.Key(), k.lastRead)
 	k.in.lastRead = k.lastRead
 	k.in.foundQuotas.charge(k.chain.Key(), nil, k.last)
+	k.in.countChildKey(k.chain.Key(), k.last, ends)
 	if !ends {
 		k.in.backup += bytes + indexed
 		k.in.restoredQuotas.charge(k.chain.Key(), nil, k.last)

@@ -158,6 +158,9 @@ const (
 	levelWholeChecks = 13
 	// levelSixFields lets an index have six fields instead of four.
 	levelSixFields = 13
+	// levelChildQuotas adds quotas for each child of a prefix (childquota.go), and makes the problem of a full store
+	// name the command that shows the usage.
+	levelChildQuotas = 13
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
@@ -181,7 +184,7 @@ func formatOf(level uint64) uint32 {
 	case level < LevelRealTime:
 		return 9 // 9 added evictable keys
 	}
-	return 10 // 10 added the real-time deadlines of TTLs, and the last reads of evictable keys
+	return 10 // 10 added the real-time deadlines of TTLs, the last reads of evictable keys, and child quotas
 }
 
 // Level returns the state's feature level. It does not wait for an entry that is being applied.
@@ -204,6 +207,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	}
 	if what := nextPagesIn(c.GetOp()); what != "" {
 		return levelWholeChecks, what
+	}
+	if c.GetQuotaSet().GetEach() {
+		return levelChildQuotas, childQuotasFeature
 	}
 	return MinLevel, "writes"
 }

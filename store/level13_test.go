@@ -7,12 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fullLevel13 has everything that snapshot format 10 added: a last read, and a settled and a provisional deadline.
+// fullLevel13 has everything that snapshot format 10 added: a last read, a settled and a provisional deadline, and a
+// child quota with an override and an excess.
 func fullLevel13(t *testing.T) *Store {
 	s := storeAt(t, 13)
 	fine(t, s, 0, seedMarker(0xfeed), opCommand(marked(putOp("a", "1"))), opCommand(marked(putOp("b", "2"))), readReport("a"))
 	atWall(t, s, 0, exactly(1000), realCommand(putFor("settled", 5000)))
 	atWall(t, s, 0, WallTime{}, realCommand(putFor("provisional", 5000)))
+	fine(t, s, 0, opCommand(marked(putOp("t/a/1", "1"))), eachCommand("t/", 1), quotaCommand("t/b/", 1000))
 	return s
 }
 

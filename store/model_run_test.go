@@ -320,6 +320,7 @@ func requireView(t require.TestingT, v *View, want map[string]Item) {
 // entry, so that everything eligible has been cut.
 func requireSound(t require.TestingT, s *Store, applied bool) {
 	st := s.state
+	requireChildQuotasSound(t, st)
 	var limit uint64
 	if applied {
 		limit = st.pins.oldest(st.compactRevision)

@@ -12,7 +12,7 @@ import (
 
 // These constants are part of the state machine and must never change.
 const (
-	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
+	// MaxPrefixQuotas is the maximum number of prefix quotas and child quotas together.
 	MaxPrefixQuotas = 64
 	// firstCountWork is the work that the command that sets a quota may spend on counting existing keys, from
 	// levelMeter.
@@ -47,6 +47,10 @@ func (v *View) PrefixQuotas() []PrefixQuota { return slices.Clone(v.rest.quotas)
 
 // prefixQuotas is sorted by prefix. Prefixes may be nested.
 type prefixQuotas []PrefixQuota
+
+func (all prefixQuotas) find(prefix string) (int, bool) {
+	return slices.BinarySearchFunc(all, prefix, func(q PrefixQuota, prefix string) int { return strings.Compare(q.Prefix, prefix) })
+}
 
 // charge records that a key changed from one version to another. Either may be nil or a tombstone.
 func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
@@ -106,12 +110,27 @@ func checkQuotaPrefix(prefix []byte) *trivetpb.Problem {
 	return nil
 }
 
+func checkQuotaSet(c *trivetpb.QuotaSet) *trivetpb.Problem {
+	if c.Each && !strings.HasSuffix(keyString(c.Prefix), "/") {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a quota for each child needs a prefix that ends with a slash")
+	}
+	return checkQuotaPrefix(c.Prefix)
+}
+
+func tooManyQuotas() *trivetpb.Problem {
+	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster already has the maximum of %d prefix quotas", MaxPrefixQuotas)
+}
+
 // setQuota adds, changes or removes a quota. It counts only a first batch of the existing keys, and Expire
 // commands count the rest, so that a large prefix does not delay other writes.
 func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix := string(c.Prefix)
-	i, exists := slices.BinarySearchFunc(a.quotas, prefix, func(q PrefixQuota, prefix string) int { return strings.Compare(q.Prefix, prefix) })
-	switch {
+	i, exists := a.quotas.find(prefix)
+	switch parent := a.childQuotas.parentOf(prefix); {
+	case c.Each:
+		return a.setChildQuota(c)
+	case parent != nil:
+		return a.setOverride(parent, c)
 	case a.settings.Level < levelPrefixQuotas:
 		return unsupportedAtLevel(prefixQuotasFeature)
 	case exists && c.LimitBytes == 0:
@@ -124,8 +143,8 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 		a.startQuota(&a.quotas[i], c)
 	case c.LimitBytes == 0:
 		return problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota", prefix)
-	case len(a.quotas) == MaxPrefixQuotas:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster already has the maximum of %d prefix quotas", MaxPrefixQuotas)
+	case len(a.quotas)+len(a.childQuotas) == MaxPrefixQuotas:
+		return tooManyQuotas()
 	default:
 		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{})
 		a.startQuota(&a.quotas[i], c)
@@ -151,9 +170,20 @@ func (st *state) forgetEntries(prefix string) {
 	}
 }
 
-// countUntil counts the next keys until the command's work reaches the given amount. It skips tombstones,
-// because members differ in how many they hold.
+// countUntil counts the next keys until the command's work reaches the given amount.
 func (a *applier) countUntil(q *PrefixQuota, work uint64) {
+	a.countKeys(q, work, func(c *keyindex.Chain, v *keyindex.Version) {
+		q.UsedBytes += itemBytes(c.Key(), v)
+		q.EvictableBytes += evictableBytes(c.Key(), v)
+		if q.Indexes {
+			a.countEntries(q, c)
+		}
+	})
+}
+
+// countKeys passes the next uncounted keys to count, and advances the quota's cursor. It skips tombstones, because
+// members differ in how many they hold.
+func (a *applier) countKeys(q *PrefixQuota, work uint64, count func(*keyindex.Chain, *keyindex.Version)) {
 	if q.Indexes && !a.removeStaleUnder(q.Prefix, work) {
 		return
 	}
@@ -170,11 +200,7 @@ func (a *applier) countUntil(q *PrefixQuota, work uint64) {
 		default:
 			a.budget.charge(1)
 			a.meter(3) // reading the version misses the CPU cache
-			q.UsedBytes += itemBytes(c.Key(), v)
-			q.EvictableBytes += evictableBytes(c.Key(), v)
-			if q.Indexes {
-				a.countEntries(q, c)
-			}
+			count(c, v)
 		}
 		return true
 	})
@@ -193,12 +219,22 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 	}
 }
 
-// exceededPrefixQuota returns the first quota that is exceeded and whose usage the command has increased, or
-// nil. It exempts the operations that workers need to empty a queue (see storesUnder and relievesQueue).
+// exceededPrefixQuota returns the first quota or child that the command exceeds, or nil. A child precedes the quotas
+// around it.
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
-	return a.firstQuota(func(q *PrefixQuota) bool {
-		return q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0
-	})
+	q := a.firstQuota(func(q *PrefixQuota) bool { return a.exceeds(op, q) })
+	if len(a.grownChildren) > 0 {
+		if child := a.exceededChild(op); child != nil && (q == nil || len(child.Prefix) > len(q.Prefix)) {
+			return child
+		}
+	}
+	return q
+}
+
+// exceeds reports whether the quota is exceeded, and the command has increased its usage. It exempts the operations
+// that workers need to empty a queue (see storesUnder and relievesQueue).
+func (a *applier) exceeds(op *trivetpb.Op, q *PrefixQuota) bool {
+	return q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0
 }
 
 // firstQuota returns the first quota that matches, or nil. From levelReads, a nested quota precedes those around
@@ -276,25 +312,36 @@ func (a *applier) growth(q PrefixQuota) uint64 {
 // writeQuotas writes the quotas. They precede the keys, so that a reader can verify them in one pass.
 func (v *View) writeQuotas(out *recordWriter) {
 	for _, q := range v.rest.quotas {
-		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Quota{Quota: &trivetpb.SnapshotQuota{
-			Prefix: keyBytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: keyBytes(q.uncounted), Indexes: q.Indexes,
-		}}})
+		out.write(quotaRecord(q.record()))
 	}
+}
+
+func (q *PrefixQuota) record() *trivetpb.SnapshotQuota {
+	return &trivetpb.SnapshotQuota{Prefix: keyBytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: keyBytes(q.uncounted), Indexes: q.Indexes}
+}
+
+func quotaRecord(m *trivetpb.SnapshotQuota) *trivetpb.SnapshotRecord {
+	return &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Quota{Quota: m}}
 }
 
 func (in *nonKeyReader) addQuota(m *trivetpb.SnapshotQuota) string {
 	in.backlog.worker.Wait() // a corrupt file may have a quota among the keys
 	st := in.rest
-	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < levelMeter {
+	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < levelMeter ||
+		(m.Each || m.Override) && st.settings.Level < levelChildQuotas || !m.Each && (m.Checksum != 0 || len(m.Unswept) > 0) {
 		return "a quota has an unknown field"
 	}
 	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, 0, m.Indexes, string(m.Uncounted)}
 	switch n := len(st.quotas); {
-	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
+	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0 && !m.Each, m.Each && m.Override, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
 		return "a quota is invalid"
-	case n == MaxPrefixQuotas:
+	case m.Override:
+		return in.addOverride(q)
+	case n+len(st.childQuotas) == MaxPrefixQuotas:
 		return "there are too many quotas"
-	case n > 0 && q.Prefix <= st.quotas[n-1].Prefix:
+	case m.Each:
+		return in.addChildQuota(q, m)
+	case len(st.childQuotas) > 0, n > 0 && q.Prefix <= st.quotas[n-1].Prefix:
 		return "the quotas are not sorted by prefix"
 	}
 	st.quotas = append(st.quotas, q)

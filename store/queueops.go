@@ -298,7 +298,8 @@ func (a *applier) roomForError(j job) bool {
 	full := func(q PrefixQuota) bool {
 		return (q.UsedBytes-q.EvictableBytes)/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix)
 	}
-	return (quota == 0 || a.unevictable() <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
+	childIsFull := func(q *childQuota) bool { return strings.HasPrefix(key, q.Prefix) && full(*q.child(q.childOf(key))) }
+	return (quota == 0 || a.unevictable() <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full) && !slices.ContainsFunc(a.childQuotas, childIsFull)
 }
 
 // retry clears the attempts and the error of a dead or delayed job, and makes the job ready unless its group

@@ -112,7 +112,11 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	if quota = a.quota(now); a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
-	return a.deferIfStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now)))
+	p := problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now))
+	if a.settings.Level >= levelChildQuotas {
+		p.Detail += "; trivet usage shows which prefixes take the space"
+	}
+	return a.deferIfStale("", p)
 }
 
 // drainsQueue reports whether the operation is a receive or a nack. Both may add data, but workers need them to

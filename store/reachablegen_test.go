@@ -259,8 +259,10 @@ func (g *explorer) adminCommand() *trivetpb.Command {
 	case 0:
 		return compactTo(st.revision - g.Uint64N(min(st.revision, 4)))
 	case 1:
-		prefix, limit := oneOf(g.Rand, "queues/", "queues/q/error/", "pools/", "a/", "a/"), oneOf[uint64](g.Rand, 0, 400, 2000, 1<<20)
-		return oneOf(g.Rand, quotaCommand(prefix, limit), quotaWithIndexes(prefix, limit, !g.oneIn(4)))
+		prefix, limit := oneOf(g.Rand, "queues/", "queues/q/", "queues/q/error/", "pools/", "a/", "a/"), oneOf[uint64](g.Rand, 0, 400, 2000, 1<<20)
+		c := oneOf(g.Rand, quotaCommand(prefix, limit), quotaWithIndexes(prefix, limit, !g.oneIn(4)))
+		c.GetQuotaSet().Each = st.settings.Level >= levelChildQuotas && g.oneIn(2)
+		return c
 	case 2:
 		spec := oneOf(g.Rand, indexSpec("x", oneOf(g.Rand, "queues/", "pools/", "a/"), g.oneIn(3), oneOf(g.Rand, "/n", "/owner")), decimalIndex("y", false, "/tags"))
 		strict := proto.CloneOf(spec)

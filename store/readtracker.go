@@ -175,16 +175,17 @@ func (t *readTracker) track(st *state) {
 	}
 	quota := st.quota(st.totals)
 	storeIsFilling := quota != 0 && st.charged(st.totals) > quota/2
-	caches, tracked := make([]trackedCache, 1+len(st.quotas)), false
+	quotas := st.allQuotas()
+	caches, tracked := make([]trackedCache, 1+len(quotas)), false
 	if shared := st.chargeFor(st.evictables.shared); shared > 0 && (storeIsFilling || shared > st.shareLimit()/2) {
-		caches[0].rounds, tracked = t.rounds(st, "", st.quotas.uncovered()), true
+		caches[0].rounds, tracked = t.rounds(st, "", quotas.uncovered()), true
 	}
-	for i, q := range st.quotas {
+	for i, q := range quotas {
 		caches[1+i].prefix = q.Prefix
 		isFilling := func(around PrefixQuota) bool {
 			return strings.HasPrefix(q.Prefix, around.Prefix) && around.UsedBytes > around.LimitBytes/2
 		}
-		if q.EvictableBytes > 0 && (storeIsFilling || slices.ContainsFunc(st.quotas, isFilling)) {
+		if q.EvictableBytes > 0 && (storeIsFilling || slices.ContainsFunc(quotas, isFilling)) {
 			caches[1+i].rounds, tracked = t.rounds(st, q.Prefix, []agetree.Range{q.keys()}), true
 		}
 	}

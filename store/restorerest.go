@@ -58,6 +58,8 @@ type nonKeyReader struct {
 
 	// foundQuotas recounts rest.quotas. restoredQuotas counts only the keys that a restore keeps.
 	foundQuotas, restoredQuotas prefixQuotas
+	// childLoads is parallel to rest.childQuotas.
+	childLoads []childLoad
 
 	lastLease, lastSession uint64
 	lastLock               string
@@ -453,5 +455,5 @@ func (in *nonKeyReader) finishNonKeyRecords() error {
 	if !slices.Equal(in.foundQuotas, in.rest.quotas) {
 		return corruptf("the usage of a prefix does not match its keys")
 	}
-	return nil
+	return in.verifyChildQuotas()
 }

@@ -24,7 +24,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools idempotencyByDeadline upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas lastReads", map[string]string{
+			"leases locks waiters sessions pools idempotencyByDeadline upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas childQuotas lastReads", map[string]string{
 			"sweptTo":          "compactRevision, between entries",
 			"table":            "the chains of tree, by hash",
 			"tombstones":       "keys whose head is a tombstone",
@@ -51,6 +51,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"retaining":        "as queues",
 			"document":         "scratch space",
 			"oldDocument":      "scratch space",
+			"grownChildren":    "scratch space",
 			"jobKey":           "scratch space",
 			"dates":            "the deadlines of dated leases",
 			"datedKeys":        "their keys",
@@ -79,6 +80,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[indexTotals](), "recordedTotals", map[string]string{"documents": "the entries", "packedBytes": "the entries"}},
 		{reflect.TypeFor[recordedTotals](), "count skipped bytes checksum", nil},
 		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes Indexes uncounted", map[string]string{"EvictableBytes": "a sum over the keys"}},
+		{reflect.TypeFor[childQuota](), "PrefixQuota overrides checksum unswept", map[string]string{"usage": "sums over the keys", "overridesSum": "a sum over overrides"}},
 		{reflect.TypeFor[staleDocument](), "chain version", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},

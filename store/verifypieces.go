@@ -197,6 +197,10 @@ func (in *snapshotReader) eachTotal(change func(uint64) uint64) {
 	for i := range in.foundQuotas {
 		update(&in.foundQuotas[i].UsedBytes)
 	}
+	for _, load := range in.childLoads {
+		keys, entries := load.keys.found, load.entries.found
+		update(&keys.UsedBytes, &keys.checksum, &entries.UsedBytes, &entries.checksum)
+	}
 	for i := range in.indexLoads {
 		load := &in.indexLoads[i]
 		update(&load.kept.count, &load.kept.skipped, &load.kept.bytes, &load.kept.checksum)
@@ -218,6 +222,9 @@ func (in *snapshotReader) pieceContext() uint64 {
 	}
 	for _, q := range in.foundQuotas {
 		context = mix(0, context, textHash(q.Prefix), bit(q.Indexes), textHash(q.uncounted))
+	}
+	for _, q := range in.rest.childQuotas {
+		context = mix(hashChildQuota, context, textHash(q.Prefix), bit(q.Indexes), textHash(q.uncounted))
 	}
 	return context
 }

@@ -50,6 +50,7 @@ type frozenRest struct {
 	idempotencyByDeadline   *sortedMap[string, *idempotencyEntry]
 	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas
+	childQuotas             childQuotas
 	upload                  *upload // a copy, or nil
 }
 
@@ -78,7 +79,7 @@ func (st *state) frozen() bool {
 	return st.frozenTombstones != nil && st.sessions.frozen != nil && st.leases.frozen != nil &&
 		st.locks.frozen != nil && st.waiters.frozen != nil && st.idempotencyByDeadline.frozen != nil &&
 		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil &&
-		st.lastReads.frozen != nil
+		st.lastReads.frozen != nil && st.childQuotas.frozen()
 }
 
 // freeze makes the shared copies that are missing. It requires the write lock.
@@ -99,6 +100,7 @@ func (st *state) freeze() {
 	st.freezeIndexes()
 	freeze(&st.stale)
 	freeze(&st.lastReads)
+	st.childQuotas.freeze()
 	if st.pools.frozen == nil {
 		freeze(&st.pools)
 		st.poolGeneration++ // Views may now share every pool
@@ -138,6 +140,7 @@ func (st *state) view(revision uint64, tracker *readTracker) (*View, error) {
 			stale:     st.stale.frozen,
 			quotas:    slices.Clone(st.quotas),
 
+			childQuotas:           st.childQuotas.forView(),
 			readyTimes:            st.readyTimes,
 			hadAPITokens:          st.hadAPITokens,
 			idempotencyByDeadline: st.idempotencyByDeadline.frozen,

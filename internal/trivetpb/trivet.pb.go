@@ -7240,7 +7240,9 @@ type QuotaSet struct {
 	// limit_bytes is the new limit, or 0 to remove it.
 	LimitBytes uint64 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
 	// indexes says whether the keys' index entries count too. If absent, it is unchanged. From level 9.
-	Indexes       *bool `protobuf:"varint,3,opt,name=indexes,proto3,oneof" json:"indexes,omitempty"`
+	Indexes *bool `protobuf:"varint,3,opt,name=indexes,proto3,oneof" json:"indexes,omitempty"`
+	// each selects the quota that limits each child of the prefix, instead of their total. From level 13.
+	Each          bool `protobuf:"varint,70,opt,name=each,proto3" json:"each,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7292,6 +7294,13 @@ func (x *QuotaSet) GetLimitBytes() uint64 {
 func (x *QuotaSet) GetIndexes() bool {
 	if x != nil && x.Indexes != nil {
 		return *x.Indexes
+	}
+	return false
+}
+
+func (x *QuotaSet) GetEach() bool {
+	if x != nil {
+		return x.Each
 	}
 	return false
 }
@@ -8267,7 +8276,16 @@ type SnapshotQuota struct {
 	// uncounted is the first key that used_bytes does not include yet, or empty if it includes all.
 	Uncounted []byte `protobuf:"bytes,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// indexes means that used_bytes includes index entries (format 8).
-	Indexes       bool `protobuf:"varint,5,opt,name=indexes,proto3" json:"indexes,omitempty"`
+	Indexes bool `protobuf:"varint,5,opt,name=indexes,proto3" json:"indexes,omitempty"`
+	// each means that the quota limits each child of the prefix (format 10). Such quotas follow all others. Their
+	// limit_bytes is 0 if only overrides are left.
+	Each bool `protobuf:"varint,70,opt,name=each,proto3" json:"each,omitempty"`
+	// override means that the record has only the prefix and the limit of a child of the last quota with each.
+	Override bool `protobuf:"varint,71,opt,name=override,proto3" json:"override,omitempty"`
+	// checksum covers the usage of each child.
+	Checksum uint64 `protobuf:"varint,72,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	// unswept is the first child that may have evictable keys beyond its limit, or empty if none has.
+	Unswept       []byte `protobuf:"bytes,73,opt,name=unswept,proto3" json:"unswept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8335,6 +8353,34 @@ func (x *SnapshotQuota) GetIndexes() bool {
 		return x.Indexes
 	}
 	return false
+}
+
+func (x *SnapshotQuota) GetEach() bool {
+	if x != nil {
+		return x.Each
+	}
+	return false
+}
+
+func (x *SnapshotQuota) GetOverride() bool {
+	if x != nil {
+		return x.Override
+	}
+	return false
+}
+
+func (x *SnapshotQuota) GetChecksum() uint64 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *SnapshotQuota) GetUnswept() []byte {
+	if x != nil {
+		return x.Unswept
+	}
+	return nil
 }
 
 // SnapshotHeader comes first.
@@ -13350,12 +13396,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\aBOOLEAN\x10\x02\x12\b\n" +
 	"\x04TIME\x10\x03\"\x1f\n" +
 	"\tIndexDrop\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"n\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x82\x01\n" +
 	"\bQuotaSet\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
 	"limitBytes\x12\x1d\n" +
-	"\aindexes\x18\x03 \x01(\bH\x00R\aindexes\x88\x01\x01B\n" +
+	"\aindexes\x18\x03 \x01(\bH\x00R\aindexes\x88\x01\x01\x12\x12\n" +
+	"\x04each\x18F \x01(\bR\x04eachB\n" +
 	"\n" +
 	"\b_indexes\"S\n" +
 	"\x06Expire\x12\x1d\n" +
@@ -13431,7 +13478,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06record\"7\n" +
 	"\rSnapshotStale\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x9f\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x85\x02\n" +
 	"\rSnapshotQuota\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
@@ -13439,7 +13486,11 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x12\x1c\n" +
 	"\tuncounted\x18\x04 \x01(\fR\tuncounted\x12\x18\n" +
-	"\aindexes\x18\x05 \x01(\bR\aindexes\"\xa9\x04\n" +
+	"\aindexes\x18\x05 \x01(\bR\aindexes\x12\x12\n" +
+	"\x04each\x18F \x01(\bR\x04each\x12\x1a\n" +
+	"\boverride\x18G \x01(\bR\boverride\x12\x1a\n" +
+	"\bchecksum\x18H \x01(\x04R\bchecksum\x12\x18\n" +
+	"\aunswept\x18I \x01(\fR\aunswept\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
