@@ -116,6 +116,17 @@ func TestDeletingAFolderNamesTheNumberOfKeys(t *testing.T) {
 	require.Contains(t, c.do("GET", "/v1/kv?prefix=trash/&count_only=true", ""), `"count":0`)
 }
 
+func TestFoldersShowTheirSizeAndQuota(t *testing.T) {
+	c := shared(t)
+	c.do("PUT", "/v1/quotas?prefix=sized/tenants/&each=true", `{"limit_bytes":4096}`)
+	c.do("PUT", "/v1/kv/sized/tenants/acme/1", strings.Repeat("x", 1900))
+	c.do("PUT", "/v1/kv/sized/tenants/globex-international/1", "x")
+	p := open(t, c.url(1)+"/ui/keys?in=sized/&key=sized/tenants/acme/1")
+	p.until(`[...document.querySelectorAll('.row.folder .bytes')].map(e => e.textContent.replaceAll('\u202f', '')).join() === '2.2KiB,2.0KiB of 4.0KiB,165B of 4.0KiB'`)
+	p.shoot("usage")
+	c.do("DELETE", "/v1/quotas?prefix=sized/tenants/&each=true", "")
+}
+
 func TestKeyboardAlone(t *testing.T) {
 	c := shared(t)
 	c.do("PUT", "/v1/kv/board/x/a", "by keyboard")
