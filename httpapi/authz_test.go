@@ -101,7 +101,7 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{"GET", "/v1/indexes/i/report", ""},
 		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`)},
 		oneOf(r, []string{"PUT", "/v1/indexes/i", priceIndex}, []string{"DELETE", "/v1/indexes/i", ""}),
-		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&revision="+revision), ""},
+		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&delimiter=/&usage=true", "&revision="+revision), ""},
 		{"GET", "/v1/kv?start=own", "", "Accept: " + oneOf(r, media.NDJSON, media.Protobuf)},
 		{"DELETE", "/v1/kv?prefix=" + name, ""},
 		{"POST", "/v1/txn", "{" + forbiddenTxn(r, 2) + "}"},

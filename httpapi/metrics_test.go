@@ -145,6 +145,7 @@ func TestMetricsPassThePrometheusLinter(t *testing.T) {
 	d.do("POST", "/v1/queues/q/jobs", `{"json":1}`)
 	d.do("PUT", "/v1/indexes/price", priceIndex)
 	d.do("PUT", "/v1/quotas?prefix=a", `{"limit_bytes":1000}`)
+	d.do("PUT", "/v1/quotas?prefix=t/&each=true", `{"limit_bytes":1000}`)
 	require.True(t, d.srv.watching.Take("shop", d.srv.watching.Limit()))
 	for _, token := range []string{`"ttl":"2h"`, `"ttl":"1h"`, `"ttl":"1m","join":true`, `"admin":true`} {
 		d.do("POST", "/v1/tokens", `{"name":"a",`+token+"}")
@@ -163,6 +164,7 @@ func TestMetricsPassThePrometheusLinter(t *testing.T) {
 	}
 	require.Contains(t, body, `trivet_build_info{goversion="go1`)
 	require.Contains(t, body, `trivet_prefix_bytes{prefix="a"} 130`)
+	require.Contains(t, body, `trivet_prefix_children_near_quota{prefix="t/"} 0`)
 	require.Contains(t, body, "trivet_token_remaining_seconds 3600\n")
 	require.Contains(t, body, "go_goroutines ")
 	require.Contains(t, body, "process_open_fds ")

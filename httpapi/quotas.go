@@ -35,7 +35,14 @@ func setQuota(c *call, set *trivetpb.QuotaSet) *trivetpb.Problem {
 	if set.Indexes != nil {
 		c.audit().describe(slog.Bool("indexes", *set.Indexes))
 	}
-	set.Prefix = []byte(prefix)
+	each, p := c.query.Bool("each")
+	if p != nil {
+		return p
+	}
+	if each {
+		c.audit().describe(slog.Bool("each", true))
+	}
+	set.Prefix, set.Each = []byte(prefix), each
 	command := &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: set}}
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return p
@@ -61,9 +68,8 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 	if p := c.may((*access.Token).ForAdmin); p != nil {
 		return p
 	}
-	quotas := v.PrefixQuotas()
 	doc := c.newDocument(media.JSON)
-	doc.Quotas(quotas)
+	doc.Quotas(v.PrefixQuotas(), v.ChildQuotas(), v.QuotaOverrides)
 	doc.end()
 	return nil
 }

@@ -15,6 +15,9 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	if rq.Usage && mediaType != media.JSON {
+		return request.Invalid("usage requires a page in JSON: send Accept: %s", media.JSON)
+	}
 	if p := c.mayReadRange(rq.Keys); p != nil {
 		return p
 	}
@@ -44,11 +47,19 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 			}
 		}
 		doc := c.newDocument(media.JSON)
-		doc.Page(v, &rq)
+		scanned := 0
+		doc.Page(v, &rq, func() {
+			if scanned++; scanned%keysPerStep == 0 {
+				c.step()
+			}
+		})
 		doc.end()
 	}
 	return nil
 }
+
+// keysPerStep is the number of keys that a request for the usage scans before it lets other requests run.
+const keysPerStep = 4096
 
 // prefixEntryBytes is the memory for a common prefix in a growing slice. It points into a key.
 const prefixEntryBytes = 32

@@ -78,7 +78,7 @@ func (s *Server) resources() []*resource {
 		}},
 		{path: "/v1/kv", fast: true, short: true, bounded: true, noListReservation: true, methods: map[string]method{
 			http.MethodGet: {s.getRange, with(request.ReadParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
-				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "check", "delimiter", "values"), needsRule},
+				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "check", "delimiter", "usage", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
 		}},
 		{path: "/v1/queues", methods: map[string]method{
@@ -217,8 +217,8 @@ func (s *Server) resources() []*resource {
 		}},
 		{path: "/v1/quotas", methods: map[string]method{
 			http.MethodGet:    {s.listQuotas, request.ReadParams, needsAdmin},
-			http.MethodPut:    {s.putQuota, []string{"prefix"}, needsAdmin},
-			http.MethodDelete: {s.deleteQuota, []string{"prefix"}, needsAdmin},
+			http.MethodPut:    {s.putQuota, []string{"prefix", "each"}, needsAdmin},
+			http.MethodDelete: {s.deleteQuota, []string{"prefix", "each"}, needsAdmin},
 		}},
 		{path: "/v1/compact", methods: map[string]method{
 			http.MethodPost: {s.compact, nil, needsAdmin},

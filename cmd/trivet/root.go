@@ -112,7 +112,7 @@ This binary is both the server and the client. To get started:
 	addGroup(root, "Jobs and coordination", queuecmd.New(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New())
 	addGroup(root, "Import and export", loadcmd.NewLoad(), loadcmd.NewExport())
 	addGroup(root, "Health and performance", admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), benchcmd.New())
-	addGroup(root, "Administration", admincmd.NewCluster(), admincmd.NewCert(), admincmd.NewToken(), admincmd.NewQuota(), kvcmd.NewCompact())
+	addGroup(root, "Administration", admincmd.NewCluster(), admincmd.NewCert(), admincmd.NewToken(), admincmd.NewQuota(), admincmd.NewUsage(), kvcmd.NewCompact())
 	addGroup(root, "Backup and recovery", backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), admincmd.NewRecover())
 	root.AddCommand(newVersion(), newMan())
 	cli.NormalizeFlags(root)

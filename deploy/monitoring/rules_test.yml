@@ -49,7 +49,14 @@ tests:
       - {series: 'trivet_prefix_bytes{prefix="geocache/"}', values: 95x20}
       - {series: 'trivet_prefix_evictable_bytes{prefix="geocache/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="geocache/"}', values: 100x20}
+      - {series: 'trivet_prefix_children_near_quota{prefix="cache/"}', values: 3x20}
+      - {series: 'trivet_prefix_children_near_quota{prefix="comments/"}', values: 3x20}
+      - {series: 'trivet_prefix_children_near_quota{prefix="tickets/"}', values: 0x20}
     promql_expr_test:
+      - expr: group by (prefix) (ALERTS{alertname="TrivetChildQuota", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{prefix="comments/"}', value: 1}
       - expr: group by (prefix) (ALERTS{alertname="TrivetQuota", alertstate="firing"})
         eval_time: 20m
         exp_samples:

@@ -88,6 +88,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}
+      - alert: TrivetChildQuota
+        expr: max by (job, prefix) (trivet_prefix_children_near_quota{prefix!~"(.*/)?cache/.*"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Children of {{ $labels.prefix }} that use at least 80 % of their quota: {{ $value }}. trivet usage {{ $labels.prefix }} lists them."}
       - alert: TrivetCapacity
         expr: (trivet_data_bytes - trivet_evictable_bytes) / trivet_capacity_bytes > 0.8
         for: 10m

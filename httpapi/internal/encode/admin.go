@@ -1,6 +1,8 @@
 package encode
 
 import (
+	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,19 +17,40 @@ func appendQuotaLimit(b []byte, prefix string, limit uint64) []byte {
 	return AppendNumber(AppendText(append(b, '{'), "prefix", prefix), `,"limit_bytes":`, limit)
 }
 
-// Quotas writes a list of prefix quotas.
-func (w *Writer) Quotas(quotas []store.PrefixQuota) {
-	w.Buf.B = append(w.Buf.B, `{"quotas":`...)
-	w.appendArray(len(quotas), func(b []byte, i int) []byte {
-		q := quotas[i]
-		b = AppendNumber(appendQuotaLimit(b, q.Prefix, q.LimitBytes), `,"used_bytes":`, q.UsedBytes)
-		if q.EvictableBytes > 0 {
-			b = AppendNumber(b, `,"evictable_bytes":`, q.EvictableBytes)
+func appendQuotaUsage(b []byte, q store.PrefixQuota) []byte {
+	b = AppendNumber(b, `,"used_bytes":`, q.UsedBytes)
+	if q.EvictableBytes > 0 {
+		b = AppendNumber(b, `,"evictable_bytes":`, q.EvictableBytes)
+	}
+	b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
+	return strconv.AppendBool(append(b, `,"counting":`...), q.Counting())
+}
+
+// Quotas writes the quotas of totals, and then each quota for children, followed by its overrides.
+func (w *Writer) Quotas(totals []store.PrefixQuota, parents []store.ChildQuota, overrides func(parent string) iter.Seq[store.PrefixQuota]) {
+	w.Buf.B = append(w.Buf.B, `{"quotas":[`...)
+	separator := ""
+	write := func(q store.PrefixQuota, rest string) bool {
+		b := appendQuotaUsage(appendQuotaLimit(append(w.Buf.B, separator...), q.Prefix, q.LimitBytes), q)
+		w.Buf.B, separator = append(b, rest...), ","
+		return w.Out.Spill()
+	}
+	for _, q := range totals {
+		if !write(q, "}") {
+			return
 		}
-		b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
-		return append(strconv.AppendBool(append(b, `,"counting":`...), q.Counting()), '}')
-	})
-	w.Buf.B = append(w.Buf.B, '}', '\n')
+	}
+	for _, q := range parents {
+		if q.LimitBytes != 0 && !write(q.PrefixQuota, fmt.Sprintf(`,"each":true,"children":%d,"near_limit":%d}`, q.Children, q.NearLimit)) {
+			return
+		}
+		for child := range overrides(q.Prefix) {
+			if !write(child, `,"override":true}`) {
+				return
+			}
+		}
+	}
+	w.Buf.B = append(w.Buf.B, ']', '}', '\n')
 }
 
 // Quota encodes the new limit of a prefix.

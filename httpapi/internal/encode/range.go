@@ -9,14 +9,15 @@ import (
 	"trivet/store"
 )
 
-// Page writes one page of a range in JSON.
-func (w *Writer) Page(v *store.View, rq *request.Range) {
+// Page writes one page of a range in JSON. It calls counted after each key that it scans for the usage.
+func (w *Writer) Page(v *store.View, rq *request.Range, counted func()) {
 	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, v.Revision())
 	w.Buf.B = append(w.Buf.B, `,"items":[`...)
 	var prefixes []string
 	items, size := 0, 0
 	var next []byte
-	if !rq.CountOnly {
+	var direct store.KeyUsage
+	if !rq.CountOnly || rq.Usage {
 		next = rq.Walk(v, func(it store.Item, prefix []byte) bool {
 			if items+len(prefixes) >= rq.Limit || size >= request.PageBytes {
 				return false
@@ -24,6 +25,10 @@ func (w *Writer) Page(v *store.View, rq *request.Range) {
 			if prefix != nil {
 				prefixes = append(prefixes, it.Key[:len(prefix)])
 				size += len(prefix)
+				return true
+			}
+			if direct.Add(it); rq.CountOnly {
+				counted()
 				return true
 			}
 			if items++; items > 1 {
@@ -37,9 +42,12 @@ func (w *Writer) Page(v *store.View, rq *request.Range) {
 		})
 	}
 	w.Buf.B = append(w.Buf.B, ']')
-	if rq.Delimiter != nil {
+	if rq.Delimiter != nil && !rq.CountOnly {
 		w.Buf.B = append(w.Buf.B, ',')
 		appendList(w, "prefixes", prefixes)
+	}
+	if rq.Usage {
+		w.appendUsage(v, prefixes, direct, counted)
 	}
 	count := rq.Count(v, items, next)
 	if rq.HasCount() {

@@ -49,7 +49,7 @@ func TestWriterFlushesListsIncrementallyAndStopsOnWriteFailure(t *testing.T) {
 		"pools":      func(w *Writer) { w.Pools(1, make([]store.PoolInfo, n)) },
 		"followers":  func(w *Writer) { w.Pool(&PoolDetails{Followers: make([]Follower, n)}) },
 		"partitions": func(w *Writer) { w.Instance(&store.InstanceInfo{}, make([]store.OwnershipInfo, n), n) },
-		"quotas":     func(w *Writer) { w.Quotas(make([]store.PrefixQuota, n)) },
+		"quotas":     func(w *Writer) { w.Quotas(make([]store.PrefixQuota, n), nil, nil) },
 	} {
 		t.Run(field, func(t *testing.T) {
 			send := func(limit int) *sender {

@@ -77,6 +77,7 @@ type sample struct {
 	queues   []store.QueueInfo
 	indexes  []store.IndexInfo
 	quotas   []store.PrefixQuota
+	parents  []store.ChildQuota
 }
 
 // define adds a gauge or a counter.
@@ -119,7 +120,8 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 		api:      c.sources.API(),
 	}
 	if data := node.Store(); !data.Loading() { // these reads would block until the snapshot is loaded
-		s.pools, s.queues, s.indexes, s.quotas = c.readPools(data), readQueues(c.sources.Queues), readIndexes(data), readQuotas(data)
+		s.pools, s.queues, s.indexes = c.readPools(data), readQueues(c.sources.Queues), readIndexes(data)
+		s.quotas, s.parents = readQuotas(data)
 	}
 	for i := range c.metrics {
 		r := &c.metrics[i]

@@ -120,13 +120,13 @@ func (c *Collector) defineData() {
 }
 
 // readQuotas returns all prefix quotas. The store limits their number.
-func readQuotas(data *store.Store) []store.PrefixQuota {
+func readQuotas(data *store.Store) ([]store.PrefixQuota, []store.ChildQuota) {
 	v, err := data.View(0)
 	if err != nil {
-		return nil // a snapshot is being loaded
+		return nil, nil // a snapshot is being loaded
 	}
 	defer v.Close()
-	return v.PrefixQuotas()
+	return v.PrefixQuotas(), v.ChildQuotas()
 }
 
 // defineQuotas defines the metrics of prefix quotas.
@@ -141,6 +141,15 @@ func (c *Collector) defineQuotas() {
 	perQuota("trivet_prefix_evictable_bytes", "Size of the evictable keys under a prefix that has a quota.", func(q store.PrefixQuota) uint64 { return q.EvictableBytes })
 	perQuota("trivet_prefix_bytes", "Size of the keys under a prefix that has a quota, with their index entries if it counts them.", func(q store.PrefixQuota) uint64 { return q.UsedBytes })
 	perQuota("trivet_prefix_quota_bytes", "Maximum size of the keys under the prefix.", func(q store.PrefixQuota) uint64 { return q.LimitBytes })
+	perParent := func(name, help string, value func(store.ChildQuota) uint64) {
+		c.define(prometheus.GaugeValue, name, help, func(s *sample, emit func(float64, ...string)) {
+			for _, q := range s.parents {
+				emit(float64(value(q)), q.Prefix)
+			}
+		}, "prefix")
+	}
+	perParent("trivet_prefix_children", "Children of a prefix that has a quota for each child.", func(q store.ChildQuota) uint64 { return q.Children })
+	perParent("trivet_prefix_children_near_quota", "Children that use at least 80% of their quota, not counting evictable keys.", func(q store.ChildQuota) uint64 { return q.NearLimit })
 }
 
 // AgeSeconds returns the age of a job, for metrics and responses alike; 0 for an unknown time.

@@ -25,6 +25,8 @@ type Range struct {
 	Limit               int
 	reverse             bool
 	KeysOnly, CountOnly bool
+	// Usage adds the size and the quota of each common prefix. With CountOnly, there are still pages of those.
+	Usage bool
 	// check requests the page's check; see CheckOf.
 	check bool
 	// Expiry adds expires_at and ttl to the items of a stream.
@@ -50,7 +52,7 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	for _, flag := range []struct {
 		name string
 		into *bool
-	}{{"keys_only", &rq.KeysOnly}, {"count_only", &rq.CountOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.Expiry}, {"check", &rq.check}} {
+	}{{"keys_only", &rq.KeysOnly}, {"count_only", &rq.CountOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.Expiry}, {"check", &rq.check}, {"usage", &rq.Usage}} {
 		if *flag.into, p = q.Bool(flag.name); p != nil {
 			return
 		}
@@ -73,7 +75,10 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 		}
 		rq.Delimiter = []byte(delimiter)
 	}
-	if rq.CountOnly {
+	if rq.Usage && (rq.Delimiter == nil || q.Has("start", "start64", "end", "end64")) { // a bound could cut a common prefix
+		return rq, Invalid("usage requires delimiter, and cannot be used with start or end")
+	}
+	if rq.CountOnly && !rq.Usage {
 		for _, name := range []string{"delimiter", "cursor", "after", "after64", "limit"} {
 			if q.Has(name) {
 				return rq, Invalid("%s cannot be used with count_only", name)

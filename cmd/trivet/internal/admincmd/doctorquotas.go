@@ -27,8 +27,21 @@ func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, t
 	if err := c.GetJSON(ctx, endpoint+quotasPath, &list, http.StatusOK); err != nil {
 		return []doctor.Finding{{What: "prefix quotas", Level: doctor.Skipped, Found: "not examined: " + err.Error()}}
 	}
+	parents := map[string]bool{}
 	for _, q := range list.Quotas {
-		if percent := 100 * float64(q.Used-q.Evictable) / float64(q.Limit); percent >= quotaNoticePercent && !isCache(q.Prefix) {
+		if q.Each {
+			parents[q.Prefix] = true
+		}
+		parent := q.Prefix[:strings.LastIndexByte(strings.TrimSuffix(q.Prefix, "/"), '/')+1]
+		switch percent := 100 * float64(q.Used-q.Evictable) / float64(q.Limit); {
+		case isCache(q.Prefix), q.Override && parents[parent]: // the finding of its parent counts it
+		case q.NearLimit > 0:
+			findings = append(findings, doctor.Finding{
+				What: "children of " + connect.Printable(q.Prefix), Level: doctor.Warning,
+				Found:  fmt.Sprintf("%d of %d use at least %d%% of their quota", q.NearLimit, q.Children, quotaNoticePercent),
+				Remedy: "find them with trivet usage, and delete keys there or raise their quota with trivet quota set",
+			})
+		case !q.Each && percent >= quotaNoticePercent:
 			findings = append(findings, doctor.Finding{
 				What: "quota of " + connect.Printable(q.Prefix), Level: doctor.Warning,
 				Found:  fmt.Sprintf("%.0f%% of %v used (should be below %d%%)", percent, units.Size(q.Limit), quotaNoticePercent),

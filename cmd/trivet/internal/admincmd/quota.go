@@ -20,13 +20,40 @@ const quotasPath = "/v1/quotas"
 
 type quotasJSON struct {
 	Quotas []struct {
-		Prefix    string `json:"prefix"`
-		Limit     uint64 `json:"limit_bytes"`
-		Used      uint64 `json:"used_bytes"`
-		Evictable uint64 `json:"evictable_bytes,omitzero"`
-		Counting  bool   `json:"counting"`
-		Indexes   bool   `json:"indexes,omitzero"`
+		Prefix string `json:"prefix"`
+		quotaUsageJSON
+		Each      bool   `json:"each,omitzero"`
+		Children  uint64 `json:"children,omitzero"`
+		NearLimit uint64 `json:"near_limit,omitzero"`
+		Override  bool   `json:"override,omitzero"`
 	}
+}
+
+type quotaUsageJSON struct {
+	Limit     uint64 `json:"limit_bytes"`
+	Used      uint64 `json:"used_bytes"`
+	Evictable uint64 `json:"evictable_bytes,omitzero"`
+	Counting  bool   `json:"counting"`
+	Indexes   bool   `json:"indexes,omitzero"`
+}
+
+// describe tells how full the quota is.
+func (q quotaUsageJSON) describe() string {
+	evictable := ""
+	if q.Evictable > 0 {
+		evictable = fmt.Sprintf(", %.0f%% evictable", 100*float64(q.Evictable)/float64(q.Limit))
+	}
+	return q.qualify(fmt.Sprintf("%.0f%%", 100*float64(q.Used)/float64(q.Limit)), evictable)
+}
+
+func (q quotaUsageJSON) qualify(used, detail string) string {
+	if q.Indexes {
+		used += " with indexes"
+	}
+	if used += detail; q.Counting {
+		used += ", still counting"
+	}
+	return used
 }
 
 // NewQuota returns the quota command.
@@ -57,13 +84,19 @@ func newQuotaSet() *cobra.Command {
 unless they are evictable.
 
 Use --indexes for a prefix with documents: index entries can be larger than the
-documents, and would otherwise fill the store for everyone.`,
+documents, and would otherwise fill the store for everyone.
+
+With --each, the limit applies to each child of PREFIX, such as comments/acme/
+for comments/. A quota on one child overrides it.`,
 		Example: `  trivet quota set shop/ 1GiB --indexes
-  trivet quota set queues/mail/ 100MiB`,
+  trivet quota set queues/mail/ 100MiB
+  trivet quota set comments/ 10MiB --each
+  trivet quota set comments/acme/ 1GiB`,
 		Args: cli.TakesNames(2, 2),
 	}
 	f := connect.AddClusterFlags(cmd)
 	indexes := cmd.Flags().Bool("indexes", false, "count the keys' index entries too; an existing quota keeps its setting unless this is given")
+	each := cmd.Flags().Bool("each", false, "limit each child of PREFIX, which must end with a slash, instead of their total")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(_ *cobra.Command, args []string) error {
 		size, err := units.ParseSize(args[1])
 		if err != nil {
@@ -76,7 +109,7 @@ documents, and would otherwise fill the store for everyone.`,
 		if cmd.Flags().Changed("indexes") {
 			body = fmt.Appendf(body, `,"indexes":%t`, *indexes)
 		}
-		return changeQuota(f, http.MethodPut, args[0], append(body, '}'), "is limited to "+size.String())
+		return changeQuota(f, http.MethodPut, args[0], *each, append(body, '}'), "is limited to "+size.String())
 	})
 	return cmd
 }
@@ -90,19 +123,28 @@ func newQuotaRemove() *cobra.Command {
 		Args:    cli.TakesNames(1, 1),
 	}
 	f := connect.AddClusterFlags(cmd)
+	each := cmd.Flags().Bool("each", false, "remove the quota for each child of PREFIX; children keep their own quotas")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(_ *cobra.Command, args []string) error {
-		return changeQuota(f, http.MethodDelete, args[0], nil, "is no longer limited")
+		if *each {
+			return changeQuota(f, http.MethodDelete, args[0], true, nil, "is no longer limited, unless it has a quota of its own")
+		}
+		return changeQuota(f, http.MethodDelete, args[0], false, nil, "no longer has a quota of its own")
 	})
 	return cmd
 }
 
-func changeQuota(f *connect.Flags, method, prefix string, body []byte, outcome string) error {
-	response, err := f.Send(client.JSONRequest{Method: method, Path: quotasPath, Query: url.Values{"prefix": {prefix}}, Body: body, IdempotencyKey: rand.Text()})
+func changeQuota(f *connect.Flags, method, prefix string, each bool, body []byte, outcome string) error {
+	query, subject := url.Values{"prefix": {prefix}}, connect.Printable(prefix)
+	if each {
+		query.Set("each", "true")
+		subject = "each child of " + subject
+	}
+	response, err := f.Send(client.JSONRequest{Method: method, Path: quotasPath, Query: query, Body: body, IdempotencyKey: rand.Text()})
 	if err != nil {
 		return err
 	}
 	if !f.JSON {
-		response = fmt.Appendln(nil, connect.Printable(prefix), outcome)
+		response = fmt.Appendln(nil, subject, outcome)
 	}
 	_, err = f.Cmd.OutOrStdout().Write(response)
 	return cli.AfterWrite(err)
@@ -127,27 +169,17 @@ func newQuotaList() *cobra.Command {
 			return err
 		}
 		if f.JSON {
-			for _, q := range list.Quotas {
-				if err := connect.NewJSON(cmd.OutOrStdout()).Encode(q); err != nil {
-					return err
-				}
-			}
-			return nil
+			return printLines(cmd.OutOrStdout(), list.Quotas)
 		}
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "PREFIX\tQUOTA\tBYTES\tUSED")
 		for _, q := range list.Quotas {
-			used := fmt.Sprintf("%.0f%%", 100*float64(q.Used)/float64(q.Limit))
-			if q.Indexes {
-				used += " with indexes"
+			limit, used := units.Size(q.Limit).String(), q.describe()
+			if q.Each {
+				limit += " each"
+				used = q.qualify(fmt.Sprintf("%d of %d children at %d%% or more", q.NearLimit, q.Children, quotaNoticePercent), "")
 			}
-			if q.Evictable > 0 {
-				used += fmt.Sprintf(", %.0f%% evictable", 100*float64(q.Evictable)/float64(q.Limit))
-			}
-			if q.Counting {
-				used += ", still counting"
-			}
-			fmt.Fprintf(table, "%s\t%v\t%d\t%s\n", connect.Printable(q.Prefix), units.Size(q.Limit), q.Used, used)
+			fmt.Fprintf(table, "%s\t%s\t%d\t%s\n", connect.Printable(q.Prefix), limit, q.Used, used)
 		}
 		return table.Flush()
 	})
