@@ -263,6 +263,11 @@ bench-pool: trivet ## compare latency under increasing load with PostgreSQL, etc
 bench-shop: trivet ## compare the speed of purchases, jobs and indexes with PostgreSQL; see tools/bench/README.md (ARGS="-large 0")
 	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
 
+.PHONY: bench-capacity
+bench-capacity: trivet ## measure the gets per second of one, three and five members with the same CPU limit; needs root (ARGS="-cpu 10")
+	cd tools/bench && $(GO) build -o ../../bin/bench-capacity ./capacity
+	bin/bench-capacity $(ARGS)
+
 .PHONY: bench-optimizations
 bench-optimizations: ## measure the gain of each optimization by turning it off; see docs/design/optimizations.md (ARGS="-loads pool io-uring")
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet
