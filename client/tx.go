@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,7 +17,7 @@ type Tx struct {
 	// read has the items that were read, by key. For a key that did not exist, only Key is set.
 	read map[string]Item
 	// checks has a comparison for each page that was queried or listed.
-	checks []Compare
+	checks []namedRead
 	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
@@ -28,9 +27,15 @@ type Tx struct {
 	yielded time.Duration
 	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
 	readFailed bool
-	// refused is the error of the first write that could not be buffered, or of a failed query or list. It prevents the commit.
+	// refused is the error of the first write that could not be buffered, or of a failed read. It prevents the commit.
 	refused error
 	over    bool
+}
+
+// namedRead is the comparison that validates a read, and the name of that read's turn (updateturns.go).
+type namedRead struct {
+	name string
+	Compare
 }
 
 var errTxOver = errors.New("trivet: Tx used after its function returned")
@@ -42,12 +47,24 @@ const maxUpdateKeys = 512
 // Get returns the item for a key, reflecting earlier puts and deletes in this Tx. If the key does
 // not exist, Get returns [ErrNotFound], and the commit requires that it still does not exist.
 //
-// An item written in this Tx has only Key and Value set.
+// An item written in this Tx has only Key and Value set. After any other error than ErrNotFound, the update
+// writes nothing, even if its function ignores that error.
 func (tx *Tx) Get(key string) (Item, error) {
+	it, err := tx.get(key)
+	if !errors.Is(err, ErrNotFound) {
+		return it, tx.abortOn(err)
+	}
+	return it, err
+}
+
+func (tx *Tx) get(key string) (Item, error) {
 	at, written := tx.written[key]
 	it, read := tx.read[key]
 	if e := firstOf(tx.check(tx.reads() >= maxUpdateKeys && !read && !written), checkKey("update of "+quoteShort(key), key)); e != nil {
 		return Item{}, e
+	}
+	if i := slices.IndexFunc(tx.ops, func(op Op) bool { return op.key == "" && op.writesWithin(key, key+"\x00") }); i >= 0 {
+		at, written = i, true
 	}
 	if written {
 		switch op := &tx.ops[at]; op.kind {
@@ -102,12 +119,12 @@ func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
 // read nothing in advance and so cause no conflicts. Do fails like Put, at the first invalid
 // operation.
 //
-// A put or delete replaces an earlier put or delete of the same key. Any other write must be the
-// only one to its key, and Get cannot read that key afterwards. Get does not reflect OpDeleteRange
-// or OpTxn.
+// A put or delete replaces an earlier put or delete of the same key, and with KeepLease it keeps the expiry of
+// that earlier put. Any other write must be the only one to its key, and Get cannot read that key afterwards.
+// That includes the keys that OpDeleteRange or OpTxn may write.
 func (tx *Tx) Do(ops ...Op) error { return tx.abortOn(tx.buffer(ops)) }
 
-// abortOn returns err, the outcome of a write, query or list. Unless that is nil, the Tx will not commit.
+// abortOn returns err, the outcome of a read or a write. Unless that is nil, the Tx will not commit.
 func (tx *Tx) abortOn(err error) error {
 	if !tx.over && tx.refused == nil {
 		tx.refused = err
@@ -125,7 +142,7 @@ func (tx *Tx) buffer(ops []Op) error {
 		}
 		switch {
 		case again && op.replacesValue() && tx.ops[at].replacesValue():
-			tx.ops[at] = op
+			tx.ops[at] = op.replacing(tx.ops[at])
 			continue
 		case again:
 			return refusal("update", trivetpb.Code_DUPLICATE_KEY, "cannot combine %s and %s of %s in one transaction", tx.ops[at].kind, op.kind, quoteShort(op.key))
@@ -138,6 +155,16 @@ func (tx *Tx) buffer(ops []Op) error {
 }
 
 func (op *Op) replacesValue() bool { return op.kind == opPut || op.kind == opDelete }
+
+// replacing returns op as the replacement of an earlier operation on its key.
+func (op Op) replacing(earlier Op) Op {
+	if op.keepLease && earlier.kind == opPut {
+		p := *earlier.params
+		p.prev, p.evictable = op.prev, op.evictable
+		op.params = &p
+	}
+	return op
+}
 
 // check rejects a call after the function has returned, or one that would exceed the key limit.
 func (tx *Tx) check(tooMany bool) *Error {
@@ -152,23 +179,33 @@ func (tx *Tx) check(tooMany bool) *Error {
 	return nil
 }
 
-// conflicts returns, in order, the keys that have changed since they were read, other than the record. It is called
-// after a commit has conflicted, so that other commits pay nothing for it. It returns nil if it cannot tell.
+// conflicts returns, in order, the names of the keys, queries and lists that have changed since they were read, other
+// than the record. It is called after a commit has conflicted, so that other commits pay nothing for it. It returns nil
+// if it cannot tell.
 func (tx *Tx) conflicts() (changed []string) {
-	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(tx.read)), func(key string) bool { return key == tx.record })
-	if len(keys) == 0 || len(keys)+len(tx.checks) < 2 {
-		return keys
+	reads := slices.Clone(tx.checks)
+	for key, it := range tx.read {
+		if key != tx.record {
+			reads = append(reads, namedRead{key, Unchanged(it)})
+		}
+	}
+	if len(reads) == 0 {
+		return nil
+	}
+	if !slices.ContainsFunc(reads, func(r namedRead) bool { return r.name != reads[0].name }) {
+		return []string{reads[0].name}
 	}
 	txn := tx.c.Txn()
-	for _, key := range keys {
-		txn.Then(OpTxn(tx.c.Txn().If(Unchanged(tx.read[key]))))
+	for _, r := range reads {
+		txn.Then(OpTxn(tx.c.Txn().If(r.Compare)))
 	}
 	res, _ := txn.Commit(tx.ctx, Stale()) // the client has seen the revision of the conflict
 	for i, r := range res.Results {
 		if !r.Txn.Succeeded {
-			changed = append(changed, keys[i])
+			changed = append(changed, reads[i].name)
 		}
 	}
+	slices.Sort(changed)
 	return changed
 }
 
@@ -178,7 +215,10 @@ func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 	if len(ops) == 0 && tx.reads() < 2 && len(guards) == 0 {
 		return TxnResult{Succeeded: true, Revision: tx.c.Revision()}, nil
 	}
-	txn := tx.c.Txn().If(tx.checks...).Then(ops...)
+	txn := tx.c.Txn().Then(ops...)
+	for _, check := range tx.checks {
+		txn.If(check.Compare)
+	}
 	for _, it := range tx.read {
 		txn.If(Unchanged(it))
 	}

@@ -142,8 +142,6 @@ func TestUpdateCommitsTypedViewAndQueueOperationsTogether(t *testing.T) {
 				mustPut(t, c, "n/a", "3", client.KeepLease())
 			}
 			require.NoError(t, tx.Do(client.OpIncrement("total", 1), out.OpEnqueue([]byte("y")), job.OpDone()))
-			_, err := tx.Get("total")
-			require.ErrorIs(t, err, client.ErrBadRequest)
 			return numbers.In(tx).Put("b", 7)
 		})
 		require.NoError(t, err)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"iter"
 	"slices"
 
@@ -28,7 +29,8 @@ func (tx *Tx) QueryPage(index string, q Query) (Page[Item], error) {
 }
 
 func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], err error) {
-	err = tx.checkedRead(earlier, func(ctx context.Context, p *params) error {
+	equal, _ := json.Marshal(q.Equal) // the query reports an invalid value
+	err = tx.checkedRead(index+string(equal), earlier, func(ctx context.Context, p *params) error {
 		page, err = tx.c.queryPage(ctx, index, q, p)
 		return err
 	}, &noParams)
@@ -38,7 +40,7 @@ func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], er
 // List is like [Client.List], with the semantics of [Tx.Query]. It does not accept AtRevision.
 func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		err := tx.checkedRead(len(tx.ops), func(ctx context.Context, p *params) error {
+		err := tx.checkedRead(keys.start, len(tx.ops), func(ctx context.Context, p *params) error {
 			return tx.c.list(ctx, keys, p, func(it Item) bool { return yield(it, nil) })
 		}, paramsOf(opts, ListOption.toList))
 		if err != nil {
@@ -49,7 +51,7 @@ func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 
 // Count is like [Client.Count], with the semantics of [Tx.Query]. It returns [ErrTooLarge] for more than 100,000 keys.
 func (tx *Tx) Count(keys KeyRange) (count uint64, err error) {
-	err = tx.checkedRead(len(tx.ops), func(ctx context.Context, p *params) error {
+	err = tx.checkedRead(keys.start, len(tx.ops), func(ctx context.Context, p *params) error {
 		count, err = tx.c.countUnbatched(ctx, keys, p)
 		return err
 	}, &noParams)
@@ -57,8 +59,8 @@ func (tx *Tx) Count(keys KeyRange) (count uint64, err error) {
 }
 
 // checkedRead calls read with a copy of p that adds the check of each page to the commit. earlier is the number
-// of operations that the Tx had when the caller began to read.
-func (tx *Tx) checkedRead(earlier int, read func(context.Context, *params) error, p *params) error {
+// of operations that the Tx had when the caller began to read. Reads with the same name share a turn.
+func (tx *Tx) checkedRead(name string, earlier int, read func(context.Context, *params) error, p *params) error {
 	if e := tx.check(false); e != nil {
 		return e
 	}
@@ -66,13 +68,13 @@ func (tx *Tx) checkedRead(earlier int, read func(context.Context, *params) error
 		return tx.abortOn(refusal("update", trivetpb.Code_BAD_REQUEST, "a Tx cannot list an earlier revision"))
 	}
 	checked := *p
-	checked.onCheck = func(text string) error { return tx.addCheck(text, earlier) }
+	checked.onCheck = func(text string) error { return tx.addCheck(name, text, earlier) }
 	err := read(tx.ctx, &checked)
 	tx.readFailed = tx.readFailed || err != nil
 	return tx.abortOn(err)
 }
 
-func (tx *Tx) addCheck(text string, earlier int) error {
+func (tx *Tx) addCheck(name, text string, earlier int) error {
 	check := trivetpb.ParseCheck(text)
 	if check == nil {
 		return refusal("update", trivetpb.Code_INTERNAL, "the response has no valid check")
@@ -84,7 +86,7 @@ func (tx *Tx) addCheck(text string, earlier int) error {
 	if slices.ContainsFunc(tx.ops[:earlier], func(op Op) bool { return op.writesWithin(start, end) }) {
 		return refusal("update", trivetpb.Code_BAD_REQUEST, "a query or list would not see the earlier writes of this Tx to keys from %s: make it before those writes", quoteShort(start))
 	}
-	tx.checks = append(tx.checks, Compare{observed: check})
+	tx.checks = append(tx.checks, namedRead{"\x00" + name, Compare{observed: check}})
 	return nil
 }
 

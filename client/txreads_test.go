@@ -5,11 +5,15 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/trivettest"
 )
 
 type seat struct{ Row int }
@@ -154,4 +158,61 @@ func TestAnUpdateMayWriteWhileItIteratesOverSeveralPages(t *testing.T) {
 		})
 		require.ErrorIs(t, err, client.ErrBadRequest, "%s: a write before the loop is still refused", name)
 	}
+}
+
+func TestAnUpdateWritesNothingAfterAFailedGet(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	for name, test := range map[string]struct {
+		earlier client.Op
+		key     string
+	}{
+		"an empty key":         {client.OpDelete("other"), ""},
+		"its own addition":     {client.OpAdd("n", 1), "n"},
+		"its own range":        {client.OpDeleteRange(client.Prefix("r/")), "r/1"},
+		"its own nested write": {client.OpTxn(c.Txn().Then(client.OpPut("nested", nil))), "nested"},
+	} {
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			require.NoError(t, tx.Do(test.earlier))
+			_, _ = tx.Get(test.key)
+			return tx.Put("computed", nil)
+		})
+		require.ErrorIs(t, err, client.ErrBadRequest, name)
+	}
+	_, err := c.Get(ctx, "computed")
+	require.ErrorIs(t, err, client.ErrNotFound)
+}
+
+func TestAnUpdateKeepsTheTTLOfItsOwnPut(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	_, err := c.Update(ctx, func(tx *client.Tx) error {
+		return errors.Join(tx.Put("a/1", nil, client.WithTTL(time.Hour)), tx.Put("a/1", nil, client.KeepLease()))
+	})
+	require.NoError(t, err)
+	item, err := c.Get(ctx, "a/1")
+	require.NoError(t, err)
+	require.NotZero(t, item.Lease)
+}
+
+func TestUpdatesThatShareOnlyAListingNeedFewRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers = 100
+		cluster := trivettest.Start(t, trivettest.InMemory())
+		c := cluster.Client()
+		cluster.Fail(trivettest.AnyMember, trivettest.Delay(2*time.Millisecond), trivettest.Times(1<<30))
+		var runs atomic.Int64
+		var racers sync.WaitGroup
+		errs := make([]error, callers)
+		for i := range errs {
+			racers.Go(func() {
+				_, errs[i] = c.Update(t.Context(), func(tx *client.Tx) error {
+					runs.Add(1)
+					_, err := tx.Count(client.Prefix("seats/"))
+					return errors.Join(err, tx.Put(fmt.Sprint("seats/", i), nil))
+				})
+			})
+		}
+		racers.Wait()
+		require.NoError(t, errors.Join(errs...))
+		require.LessOrEqual(t, runs.Load(), int64(3*callers))
+	})
 }

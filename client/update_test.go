@@ -30,20 +30,25 @@ func TestUpdateOfTooManyKeysFailsAndReportsTheKeyLimit(t *testing.T) {
 
 func TestUpdateWorksAtItsKeyLimit(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
-	_, err := c.Update(ctx, func(tx *client.Tx) error {
+	atTheLimit := func(tx *client.Tx) error {
 		for i := range 512 {
 			_, err := tx.Get("read/" + strconv.Itoa(i))
 			require.ErrorIs(t, err, client.ErrNotFound)
 			require.NoError(t, tx.Put("written/"+strconv.Itoa(i), nil))
 		}
-		_, err := tx.Get("one more")
-		require.ErrorIs(t, err, client.ErrTooLarge)
-		_, err = tx.Get("read/0")
+		_, err := tx.Get("read/0")
 		require.ErrorIs(t, err, client.ErrNotFound)
 		require.NoError(t, tx.Put("written/0", nil))
 		_, err = tx.Get("written/0")
 		return err
+	}
+	_, err := c.Update(ctx, func(tx *client.Tx) error {
+		require.NoError(t, atTheLimit(tx))
+		_, _ = tx.Get("one more")
+		return nil
 	})
+	require.ErrorIs(t, err, client.ErrTooLarge)
+	_, err = c.Update(ctx, atTheLimit)
 	require.NoError(t, err)
 }
 

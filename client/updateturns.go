@@ -20,6 +20,8 @@ import (
 //     each commit, until no other client has committed during yieldTries consecutive yields. A client that
 //     always wins never sees another's commit, so it also yields every maxStreak commits.
 //
+// The first two rules also apply to a query, which is named by its index and its Equal, and to a list.
+//
 // A cluster lock would be strictly fair, but needs permissions that the caller may not have.
 const (
 	maxPauseRounds = 4
@@ -115,7 +117,7 @@ func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
 // heldTurn is the turn that an update holds. The zero value holds none.
 type heldTurn struct{ *updateTurn }
 
-// moveTo waits for the turn of one of the keys that conflicted, unless it already holds one of theirs. It reports
+// moveTo waits for the turn of one of the reads that conflicted, unless it already holds one of theirs. It reports
 // whether it took a turn, and gives up after turnTimeout or when ctx ends.
 func (h *heldTurn) moveTo(ctx context.Context, turns *updateTurns, conflicts []string) bool {
 	if len(conflicts) == 0 || slices.ContainsFunc(conflicts, func(key string) bool { return turns.of(key) == h.updateTurn }) {

@@ -19,6 +19,8 @@ def written_by(ops: Iterable[object]) -> Iterator[KeyRange]:
             continue
         if op.get("op") == "txn":
             yield from written_by([*(op.get("then") or ()), *(op.get("else") or ())])
+        elif "queue" in op:
+            yield from written_by([{"op": "delete", "prefix": f"queues/{op['queue']}/"}])
         elif op.get("op") not in ("put", "delete", "patch", "add", "touch"):
             continue
         elif (key := _bound(op, "key")) is not None:

@@ -177,7 +177,7 @@ class TxState:
             raise _refusal(
                 "duplicate_key", f"cannot combine {earlier['op']} and {op['op']} of {key!r} in one transaction"
             )
-        if op.pop("keep_lease", None):  # the TTL to keep is that of the earlier write
+        if earlier["op"] == "put" and op.pop("keep_lease", None):  # the TTL to keep is that of the earlier put
             op |= {name: earlier[name] for name in _TTL_FIELDS if name in earlier}
         self._writes[self._written[key]] = op
 

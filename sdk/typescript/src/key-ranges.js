@@ -14,6 +14,7 @@ export const overlap = (a, b) => a[0] < b[1] && b[0] < a[1];
 export function writtenBy(op) {
   const fields = /** @type {Record<string, unknown>} */ (op ?? {});
   if (fields.op === 'txn') return [fields.then, fields.else].flat().flatMap(writtenBy);
+  if (typeof fields.queue === 'string') return writtenBy({ op: 'delete', prefix: `queues/${fields.queue}/` });
   if (!['put', 'delete', 'patch', 'add', 'touch'].includes(String(fields.op))) return [];
   const [key, prefix, start, end] = ['key', 'prefix', 'start', 'end'].map((name) => {
     const [text, base64] = [fields[name], fields[`${name}64`]];

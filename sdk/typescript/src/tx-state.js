@@ -210,9 +210,9 @@ export class TxState {
       const detail = `cannot combine ${earlier.op} and ${op.op} of ${JSON.stringify(key)} in one transaction`;
       throw refusal('duplicate_key', detail);
     }
-    if (earlier && op.op === 'put' && op.keep_lease) {
-      // The TTL to keep is that of the earlier write.
-      const { ttl, ttl_pauses, expires_at, keep_lease } = earlier.op === 'put' ? earlier : {};
+    if (earlier?.op === 'put' && op.op === 'put' && op.keep_lease) {
+      // The TTL to keep is that of the earlier put.
+      const { ttl, ttl_pauses, expires_at, keep_lease } = earlier;
       op = { ...op, ttl, ttl_pauses, expires_at, keep_lease };
     }
     if (key !== undefined) this.#written.set(key, at);
