@@ -28,9 +28,13 @@ type Booking struct {
 
 var errTaken = errors.New("the room is taken")
 
-func book(ctx context.Context, c *client.Client, id string, b Booking) error {
+// changeBooking runs the recipe with the given name.
+func changeBooking(ctx context.Context, c *client.Client, recipe, id string, b Booking) error {
 	bookings, reminders := client.JSON[Booking](c, "bookings/"), c.Queue("reminders")
-	_, err := c.Update(ctx, func(tx *client.Tx) error {
+	book := func(tx *client.Tx) error {
+		if !b.End.After(b.Start) {
+			return errors.New("a booking must end after it starts")
+		}
 		for other, err := range bookings.In(tx).Query("bookings", client.Query{Equal: []any{b.Room}, StartAfter: b.Start, Limit: 2}) {
 			if err != nil {
 				return err
@@ -41,13 +45,17 @@ func book(ctx context.Context, c *client.Client, id string, b Booking) error {
 		}
 		return tx.Do(bookings.OpPut(id, b),
 			reminders.OpEnqueue([]byte(id), client.RunAt(b.Start.Add(-time.Hour)), client.Unique(id), client.Replace()))
-	})
-	return err
-}
-
-func cancelBooking(ctx context.Context, c *client.Client, id string) error {
-	reminders := c.Queue("reminders")
-	_, err := c.Txn().Then(client.OpDelete("bookings/"+id), reminders.OpDeleteUnique(id)).Commit(ctx)
+	}
+	move := func(tx *client.Tx) error {
+		if _, err := bookings.In(tx).Get(id); err != nil {
+			return err // a move must not recreate a canceled booking
+		}
+		return book(tx)
+	}
+	cancel := func(tx *client.Tx) error {
+		return tx.Do(client.OpDelete("bookings/"+id), reminders.OpDeleteUnique(id))
+	}
+	_, err := c.Update(ctx, map[string]func(*client.Tx) error{"book": book, "move": move, "cancel": cancel}[recipe])
 	return err
 }
 
@@ -67,19 +75,17 @@ func TestBookingsNeverOverlapWhileTheLeaderIsKilled(t *testing.T) {
 					if caller == 0 && i == 10 {
 						cluster.Kill(cluster.Leader())
 					}
-					var err error
-					if r.IntN(5) == 0 {
-						err = cancelBooking(ctx, c, id)
-					} else {
-						err = book(ctx, c, id, Booking{"blue", start, start.Add(time.Duration(1+r.IntN(3)) * time.Hour)})
-					}
-					if err != nil && !errors.Is(err, errTaken) {
+					recipe := []string{"book", "book", "book", "move", "cancel"}[r.IntN(5)]
+					err := changeBooking(ctx, c, recipe, id, Booking{"blue", start, start.Add(time.Duration(1+r.IntN(3)) * time.Hour)})
+					if err != nil && !errors.Is(err, errTaken) && (recipe != "move" || !errors.Is(err, client.ErrNotFound)) {
 						t.Error(err)
 					}
 				}
 			})
 		}
 		callers.Wait()
+		require.ErrorContains(t, changeBooking(ctx, c, "book", "swapped", Booking{"red", day.Add(time.Hour), day}), "must end after")
+		require.ErrorIs(t, changeBooking(ctx, c, "move", "canceled", Booking{"red", day, day.Add(time.Hour)}), client.ErrNotFound)
 
 		page, err := client.JSON[Booking](c, "bookings/").QueryPage(ctx, "bookings", client.Query{})
 		require.NoError(t, err)

@@ -9,7 +9,7 @@ import threading
 
 from flask import Flask, request
 
-from trivet import Client, Job, TrivetError
+from trivet import Client, Job, TrivetError, Tx
 
 app = Flask(__name__)
 trivet = Client()
@@ -19,14 +19,15 @@ trivet = Client()
 def sign_up(name: str):
     """Stores the user and enqueues a welcome mail, both or neither. A caller may repeat the request."""
     key = f"users/{name}"
-    created = trivet.txn(
-        if_=[{"key": key, "target": "version", "op": "==", "number": 0}],
-        then=[
-            {"op": "put", "key": key, "json": {"email": request.form["email"], "mails": 0}},
-            {"op": "enqueue", "queue": "welcome", "json": {"user": key, "to": request.form["email"]}},
-        ],
-    ).succeeded
-    return {}, 201 if created else 200
+
+    def create(tx: Tx) -> int:
+        if tx.get(key):
+            return 200
+        tx.put(key, {"email": request.form["email"], "mails": 0})
+        tx.enqueue("welcome", {"user": key, "to": request.form["email"]})
+        return 201
+
+    return {}, trivet.transaction(create)
 
 
 @app.get("/users/<name>")
@@ -44,7 +45,7 @@ def failed(error: TrivetError):
 def welcome(job: Job) -> None:
     """A crash can repeat the mail, but the user is updated exactly once."""
     print(f"mail to {job.value['to']!r}")
-    job.done([{"op": "patch", "key": job.value["user"], "add": [{"field": "/mails", "delta": 1}]}])
+    job.done(lambda tx: tx.add(job.value["user"], field="/mails"))
 
 
 if __name__ == "__main__":

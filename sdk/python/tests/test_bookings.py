@@ -47,25 +47,24 @@ class BookingTest(unittest.TestCase):
         return self.client.request("GET", f"/v1/queues/{queue}/jobs?state={state}")["jobs"]
 
     def test_the_guides_booking_goes_to_one_of_twelve_callers_and_its_reminder_moves_and_ends_with_it(self) -> None:
-        def book(key: str, start: datetime, end: datetime) -> str | None:
+        def book(key: str, start: datetime, end: datetime, function: str = "book") -> str | None:
             names = {"trivet": self.client, "Tx": Tx, "datetime": datetime, "TakenError": TakenError}
+            code = EXAMPLE.replace("transaction(book)", f"transaction({function})")
             try:
-                exec(EXAMPLE, names | {"key": key, "room": "blue", "start": start, "end": end})
+                exec(code, names | {"key": key, "room": "blue", "start": start, "end": end})
             except TakenError:
                 return None
             return key
 
-        def cancel(values: list[Any], tx: Tx) -> object:
-            tx.ops.append({"op": "delete_job", "queue": "reminders", "unique": key})
-            return values, None, [{"op": "delete", "key": key}]
-
         with ThreadPoolExecutor(12) as threads:
             [key] = filter(None, threads.map(lambda i: book(f"bookings/{i}", at(i % 2), at(2)), range(12)))
-        book(key, at(5), at(6))
+        self.assertRaisesRegex(ValueError, "must end after", book, key, at(6), at(5))
+        book(key, at(5), at(6), "move")
         self.assertEqual(
             [(job["unique"], job["run_at"][:19]) for job in self.jobs("reminders")], [(key, at(5).isoformat()[:19])]
         )
-        self.client.update_once(Once("requests/", key), [key], cancel)
+        book(key, at(5), at(6), "cancel")
+        self.assertRaisesRegex(LookupError, "canceled", book, key, at(5), at(6), "move")
         self.assertEqual((self.jobs("reminders"), self.client.get(key)), ([], None))
 
     def test_every_kind_of_update_runs_again_if_and_only_if_what_it_read_through_tx_has_changed(self) -> None:

@@ -310,7 +310,7 @@ class UpdateOnceTest(PoolTest):
         root = Path(__file__).parents[3]
         section = (root / "docs/typescript-and-python.md").read_text().split("## Apply a request once")[1]
         example = section.split("```python\n")[1].split("```\n")[0]
-        self.assertIn("update_once", example)
+        self.assertIn("once=once", example)
         self.assertIn(example, (root / "sdk/python/README.md").read_text())
 
 

@@ -51,23 +51,19 @@ app.get('/limited/:key', limiter, (req, res) => res.sendStatus(200));
 
 // need: periodic
 trivet.every('tick', '2s');
-trivet.work('tick', (job) => job.done([{ op: 'add', key: `ticks/${job.value}`, delta: 1 }]));
+trivet.work('tick', (job) => job.done((tx) => tx.add(`ticks/${job.value}`)));
 
 // need: jobs
 app.post('/orders/:customer/:id', async ({ params: { customer, id } }, res) => {
-  await trivet.txn({
-    then: [
-      { op: 'put', key: `orders/${id}`, json: { id, customer, created: new Date(), mails: 0 } },
-      { op: 'enqueue', queue: 'mail', json: id },
-    ],
+  await trivet.transaction((tx) => {
+    tx.put(`orders/${id}`, { id, customer, created: new Date(), mails: 0 });
+    tx.enqueue('mail', id);
   });
   res.sendStatus(200);
 });
-trivet.work(
-  'mail',
-  (job) => job.done([{ op: 'patch', key: `orders/${job.value}`, add: [{ field: '/mails', delta: 1 }] }]),
-  { concurrency: 4 },
-);
+trivet.work('mail', (job) => job.done((tx) => tx.add(`orders/${job.value}`, 1, { field: '/mails' })), {
+  concurrency: 4,
+});
 
 // need: transfer
 app.post('/transfer/:from/:to', async ({ params: { from, to } }, res) => {

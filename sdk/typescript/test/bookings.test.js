@@ -19,11 +19,10 @@ await trivet.createIndex('bookings', { prefix: 'bookings/', fields });
 const guide = readFileSync(new URL('../../../docs/typescript-and-python.md', import.meta.url), 'utf8');
 const [, example] = /## Depend on a query.*?```js\n(.*?)```/s.exec(guide);
 const AsyncFunction = (async () => {}).constructor;
-const book = new AsyncFunction('trivet', 'TakenError', 'key', 'room', 'start', 'end', example).bind(
-  null,
-  trivet,
-  RangeError,
-);
+const [book, move, cancel] = ['book', 'move', 'cancel'].map((name) => {
+  const code = example.replace('transaction(book)', `transaction(${name})`);
+  return new AsyncFunction('trivet', 'TakenError', 'key', 'room', 'start', 'end', code).bind(null, trivet, RangeError);
+});
 const at = (hour) => new Date(Date.UTC(new Date().getUTCFullYear() + 1, 0, 1, hour));
 const reminders = async () => (await trivet.request('GET', '/v1/queues/reminders/jobs?state=delayed')).jobs;
 
@@ -32,15 +31,14 @@ test("the guide's booking goes to one of twelve callers, and its reminder moves 
   const results = await Promise.allSettled(keys.map((key, i) => book(key, 'blue', at(i % 2), at(2))));
   assert.equal(results.filter(({ reason }) => reason instanceof RangeError).length, 11);
   const key = keys[results.findIndex(({ status }) => status === 'fulfilled')];
-  await book(key, 'blue', at(5), at(6));
+  await assert.rejects(book(key, 'blue', at(6), at(5)), /must end after/);
+  await move(key, 'blue', at(5), at(6));
   assert.deepEqual(
     (await reminders()).map((job) => [job.unique, new Date(job.run_at)]),
     [[key, at(5)]],
   );
-  await trivet.updateOnce({ prefix: 'requests/', key }, [key], (values, tx) => {
-    tx.ops.push({ op: 'delete_job', queue: 'reminders', unique: key });
-    return { values, ops: [{ op: 'delete', key }] };
-  });
+  await cancel(key);
+  await assert.rejects(move(key, 'blue', at(5), at(6)), /canceled/);
   assert.deepEqual([await reminders(), await trivet.get(key)], [[], undefined]);
 });
 

@@ -9,7 +9,7 @@ trivet = AsyncClient()
 
 # need: periodic
 async def tick(job: AsyncJob) -> None:
-    await job.done([{"op": "add", "key": f"ticks/{job.value}", "delta": 1}])
+    await job.done(lambda tx: tx.add(f"ticks/{job.value}"))
 
 
 periodic = [trivet.every("tick", 2), trivet.work("tick", tick)]
@@ -17,7 +17,7 @@ periodic = [trivet.every("tick", 2), trivet.work("tick", tick)]
 
 # need: jobs
 async def mail(job: AsyncJob) -> None:
-    await job.done([{"op": "patch", "key": f"orders/{job.value}", "add": [{"field": "/mails", "delta": 1}]}])
+    await job.done(lambda tx: tx.add(f"orders/{job.value}", field="/mails"))
 
 
 async def main() -> None:

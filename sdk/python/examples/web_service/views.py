@@ -12,7 +12,7 @@ from django.core.cache import cache
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import URLPattern, path
 
-from trivet import Client
+from trivet import Client, Tx
 
 trivet = Client()
 urlpatterns: list[URLPattern] = []
@@ -62,9 +62,12 @@ def limited(request: HttpRequest, key: str) -> HttpResponse:
 @route("orders/<customer>/<id>")
 def order(request: HttpRequest, customer: str, id: str) -> HttpResponse:
     document = {"id": id, "customer": customer, "created": datetime.now(timezone.utc), "mails": 0}
-    trivet.txn(
-        then=[{"op": "put", "key": f"orders/{id}", "json": document}, {"op": "enqueue", "queue": "mail", "json": id}]
-    )
+
+    def store(tx: Tx) -> None:
+        tx.put(f"orders/{id}", document)
+        tx.enqueue("mail", id)
+
+    trivet.transaction(store)
     return HttpResponse()
 
 
