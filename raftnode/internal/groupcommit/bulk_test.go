@@ -57,6 +57,52 @@ func TestSmallWritesDoNotWaitForQueuedLargeOnes(t *testing.T) {
 	}
 }
 
+func TestASmallWriteWaitsForFewBatchesBehindABacklogOfAnySize(t *testing.T) {
+	for size := 512; size < 2*maxBatchBytes; size += size / 2 {
+		for _, way := range []string{"leader", "follower", "forwarded"} {
+			d := newFakeQueue()
+			d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"
+			if way != "follower" {
+				d.lead(3)
+			}
+			submit := func(size int, forwarded bool) *Proposal {
+				p, problem := d.submit(commandsOf(1, size), forwarded)
+				require.Nil(t, problem)
+				return p
+			}
+			completed := 0
+			completeOne := func() {
+				if d.dispatchAll(); way == "follower" {
+					d.Forwarded(d.sent[completed], okResults(d.sent[completed].count), nil, nil)
+				} else {
+					var e trivetpb.Entry
+					require.NoError(t, e.UnmarshalVT(d.entries[completed].Data))
+					d.commit(t, completed, uint64(10+completed), len(e.Commands))
+				}
+				completed++
+			}
+			var last *Proposal
+			for i := range 32 * maxBatchBytes / size {
+				last = submit(size+i%2*size/2, false)
+			}
+			d.dispatchAll()
+			small := submit(10, false)
+			if way == "forwarded" && size >= bulkBytes {
+				small = submit(maxBatchBytes, true) // the full batch of a follower, for which its small writes wait
+			}
+			for small.open > 0 {
+				require.LessOrEqual(t, completed, 2*MaxInFlight+1, "%s, behind writes of %d bytes", way, size)
+				completeOne()
+			}
+			for last.open > 0 {
+				require.Less(t, completed, 200, "%s: small writes starve those of %d bytes", way, size)
+				submit(10, false)
+				completeOne()
+			}
+		}
+	}
+}
+
 // The state machine refuses a command whose seq is too far ahead of its session's ack.
 func TestPendingForwardKeepsUnackedSessionSequenceNumbersWithinTheLimit(t *testing.T) {
 	const maxOpenSeqs = 65_536 // the store's maxOpenSeqs

@@ -40,7 +40,7 @@ func (d *deferredQueue) ready() bool { return len(d.queue) > 0 && d.inFlight == 
 func (q *Queue) take(forward bool) (g *Batch, more bool) {
 	d := &q.deferred
 	if d.hadTurn = d.ready() && (!d.hadTurn || len(q.queue) == 0); !d.hadTurn {
-		return q.takeFrom(&q.queue, maxBatchCommands, forward)
+		return q.takeFrom(&q.queue, q.overtake(), forward)
 	}
 	slices.SortStableFunc(d.queue, func(a, b segment) int { return cmp.Compare(a.p.turn, b.p.turn) })
 	d.inFlight, more = q.takeFrom(&d.queue, min(max(d.limit, 1), maxBatchCommands), forward)

@@ -12,7 +12,8 @@
 //
 // Start with proposal.go (the caller's side), queue.go (the dispatcher) and batch.go (batch size
 // and timing). leadercommands.go has the commands that the leader issues itself, bulk.go the large
-// ones, deferred.go those that are spread over entries, and failures.go classifies errors.
+// ones, overtake.go the smallest of a backlog, deferred.go those that are spread over entries, and
+// failures.go classifies errors.
 //
 // The tests here replace raft with a list. raftnode/exactlyonce_sim_test.go kills leaders at every
 // step.

@@ -15,6 +15,8 @@ type Proposal struct {
 	forwarded bool
 	// bulk marks a proposal that waits in the bulkQueue.
 	bulk bool
+	// size is the charged size of all commands.
+	size int64
 	// name is the token name that the commands are charged to. It is empty for commands without a token, and
 	// for forwarded commands, which their origin has charged.
 	name string
@@ -80,7 +82,9 @@ func (q *Queue) submitAs(name string, commands []Command, forwarded bool) (*Prop
 		size += chargedBytes(commands[i].Data)
 		bytes += len(commands[i].Data)
 	}
-	p.bulk = len(commands) >= bulkCommands || bytes >= bulkBytes
+	p.size, p.bulk = size, len(commands) >= bulkCommands || bytes >= bulkBytes
+	// A follower's small writes wait for its ordinary batches, however full those are. It forwards only a few at a time.
+	p.bulk = p.bulk && (!forwarded || bytes > maxBatchBytes)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
