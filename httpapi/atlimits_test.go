@@ -27,7 +27,8 @@ import (
 // budgets of 512 MiB. Package etcdapi has the same test for its methods.
 //
 // Each is first sent while no memory is available. It must then stream its response or wait, but not
-// allocate. If it waited, it is sent again and must succeed within what it reserves.
+// allocate. If it waited, it is sent again and must succeed within what it reserves. A read must also stop once it is
+// abandoned (abandoned_test.go).
 func TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -47,6 +48,7 @@ func TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 
 		limit := m.srv.responses.Limit()
 		for _, g := range generators {
+			reads := len(m.node.asked)
 			got := m.measure(g, limit)
 			assert.LessOrEqual(t, got.allocated, unreservedBytes+bodyFactor*got.bodyBytes+g.garbage, "%s: allocated without a reservation", got.name)
 			if got.waited {
@@ -57,6 +59,9 @@ func TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 			assert.Less(t, got.status, 400, "%s: %s", got.name, got.first)
 			assert.LessOrEqual(t, got.entryWork, max(g.entries, 1)*store.EntryWork, "%s: work of one entry", got.name)
 			t.Logf("%s: %d bytes, %.1f entries of work", got.name, got.bytes, float64(got.entryWork)/store.EntryWork)
+			if len(m.node.asked) > reads && got.entryWork == 0 {
+				m.requireAbandonedReadStops(g, got.name)
+			}
 			require.Zero(t, m.srv.results.Used()+m.srv.responses.Used()+m.srv.held.Used(), "%s: memory was not released", got.name)
 		}
 	})

@@ -171,6 +171,7 @@ func (m *limitsMember) generators() (all []generator) {
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(request.MaxBatchOps, `{"op":"put","key":"batch/@","value":"v"}`)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(7, `{"op":"get","key":"large/@"}`)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(2, ranges)+`}`, accept)
+		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(20, `{"op":"txn","if":[{"prefix":"k/","target":"version","op":">","number":0}]}`)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(100, `{"op":"txn","then":[{"op":"delete","key":"a"},`+ranges+`]}`)+`}`, accept).entries = 2
 	}
 	fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(100, `{"op":"range","prefix":"k/","limit":10000}`)+`}`, proto, fmt.Sprint(request.PartHeader, ": ", request.PageBytes))
@@ -275,6 +276,7 @@ func (m *limitsMember) generators() (all []generator) {
 	for _, accept := range []string{"", proto} {
 		fixed("POST /v1/indexes/{index}/query", "/v1/indexes/docs/query", `{"limit":10000,"count":true,"in":`+arrayOf(store.MaxInValues, "@")+`}`, accept)
 	}
+	fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(200, `{"op":"query","index":"docs","query":{"limit":1,"count":true}}`)+`}`)
 	fixed("DELETE /v1/indexes/{index}", "/v1/indexes/docs")
 
 	// Pools.

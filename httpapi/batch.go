@@ -418,6 +418,7 @@ func (b *batchRun) revision() uint64 {
 
 // result returns the result of an operation, and executes the operation if it is a read. The result is valid
 // until the next call. Once the results of the reads reach maxBatchReadBytes, each further read fails as too large.
+// The work of one read is bounded, but that of a batch is not, so further reads also fail once the call is out of time.
 func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	if r := b.results[place]; r != nil {
 		return r
@@ -428,6 +429,9 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	}
 	var r *trivetpb.Result
 	if b.view != nil {
+		if c.outOfTime() {
+			return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the batch timed out before this read"}}
+		}
 		if place%16 == 15 {
 			c.step()
 		}
@@ -467,7 +471,7 @@ func (b *batchRun) writeProto(c *call, partBytes int) {
 		case b.writeQuery(c, doc, i):
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)
-		case read && inParts(op.Op, partBytes):
+		case read && inParts(op.Op, partBytes) && !c.outOfTime():
 			b.readBytes += doc.ProtoRange(b.view, op.Op.GetRange(), partBytes)
 		default:
 			doc.ProtoResult(b.result(c, i))

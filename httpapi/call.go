@@ -74,8 +74,12 @@ type call struct {
 	// deadline expires after the request's ?timeout=; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
+	// sending is how long the chunks of the response have taken to send.
+	sending time.Duration
 	// cpu measures the CPU time of a large request. It is nil until the request's first step or chunk.
 	cpu *cpushare.Meter
+	// steps counts the calls of step.
+	steps int
 	// conn is the request's connection. It is nil if the request did not arrive through this server's listener,
 	// as with Transport or a direct call of ServeHTTP.
 	conn *listen.Conn
@@ -97,6 +101,16 @@ func (c *call) begin() context.Context {
 		c.deadline, c.cancel = context.WithDeadline(c.r.Context(), from.Add(c.query.Timeout))
 	}
 	return c.deadline
+}
+
+// outOfTime reports whether the client has left, or the request's timeout has passed. Sending the response does not
+// count, because it has its own limit.
+func (c *call) outOfTime() bool {
+	if c.begin().Err() == nil {
+		return false
+	}
+	deadline, _ := c.deadline.Deadline()
+	return c.r.Context().Err() != nil || time.Since(deadline) >= c.sending
 }
 
 // untilIsolated returns the context for a long wait. It is canceled once the member has been isolated from the
@@ -124,6 +138,7 @@ func (c *call) end() {
 
 // step lets other requests get their share of the CPU. A long computation calls it periodically.
 func (c *call) step() {
+	c.steps++
 	c.stopMeter()
 	c.startMeter()
 }

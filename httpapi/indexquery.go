@@ -116,7 +116,7 @@ func (b *batchRun) writeQuery(c *call, doc *document, place int) bool {
 		return false
 	}
 	q := b.queries[0].IndexQuery
-	if b.queries = b.queries[1:]; b.results[place] != nil || b.readBytes >= maxBatchReadBytes {
+	if b.queries = b.queries[1:]; b.results[place] != nil || b.readBytes >= maxBatchReadBytes || c.outOfTime() {
 		return false
 	}
 	// Without this limit, a batch could outlast every attempt of its client. Clients send the refused queries again.

@@ -182,9 +182,10 @@ func (d *document) flush() {
 	}
 	// The deadline grows with the size of the chunk, so that a slow caller is not cut off because
 	// its chunks are larger.
-	chunks := max(1, len(d.Buf.B)/encode.SpillBytes)
-	d.c.setWriteDeadline(time.Now().Add(time.Duration(chunks) * d.c.srv.cfg.WriteTimeout))
+	chunks, began := max(1, len(d.Buf.B)/encode.SpillBytes), time.Now()
+	d.c.setWriteDeadline(began.Add(time.Duration(chunks) * d.c.srv.cfg.WriteTimeout))
 	d.err = d.c.writeAtOnce(d.Buf.B)
+	d.c.sending += time.Since(began)
 	d.Buf.B = d.Buf.B[:0]
 }
 
