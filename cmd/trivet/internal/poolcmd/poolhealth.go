@@ -44,11 +44,24 @@ func (r *poolRun) checkHealth(ctx context.Context) error {
 	err := check(ctx)
 	_, responded := errors.AsType[statusError](err)
 	cancel()
-	if <-busy && err != nil && !responded {
-		r.respondedAt.Store(new(time.Now()))
+	if <-busy && err != nil && !responded && r.mayBeBusy() {
+		r.aliveAt.Store(new(time.Now()))
 		return errBusy
 	}
 	return err
+}
+
+// mayBeBusy reports whether other traffic still excuses a check without a response. Heartbeats on long-lived connections
+// look like such traffic, so the excuse ends in time for a silent command to be removed after three times --hung.
+func (r *poolRun) mayBeBusy() bool {
+	last := r.respondedAt.Load()
+	return last == nil || time.Since(*last) < 2*r.hung
+}
+
+// noteResponse records that the command has responded to a check.
+func (r *poolRun) noteResponse() {
+	r.respondedAt.Store(new(time.Now()))
+	r.aliveAt.Store(r.respondedAt.Load())
 }
 
 // queueSampleInterval is how often the command's connections are inspected while a health check is pending.
@@ -72,10 +85,10 @@ func (r *poolRun) checkPath(ctx context.Context) error {
 // It begins with a check that suits any protocol: it closes its side of a connection, and waits for the command to
 // react. After the first reaction, it tries one HTTP request, and keeps using HTTP if that gets any response, because
 // a server whose workers are all stuck may still close connections. Until the first reaction, silence is not a failure.
+// With a --hung of 0, it sends no request.
 func (r *poolRun) checkResponds(ctx context.Context) error {
 	if r.speaksHTTP.Load() {
-		_, err := r.get(ctx)
-		return err
+		return r.checkDefaultPath(ctx)
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.address)
 	if err != nil {
@@ -96,10 +109,24 @@ func (r *poolRun) checkResponds(ctx context.Context) error {
 		return nil
 	}
 	conn.Close() // the command may serve one connection at a time
-	r.respondedAt.Store(new(time.Now()))
-	if !r.passedCheck.Swap(true) {
-		_, err := r.get(ctx)
-		r.speaksHTTP.Store(err == nil)
+	r.noteResponse()
+	if !r.passedCheck.Swap(true) && r.hung != 0 {
+		r.speaksHTTP.Store(r.checkDefaultPath(ctx) == nil)
+	}
+	return nil
+}
+
+// checkDefaultPath passes any response, except for a 5xx once the path has returned 2xx, which shows that the command has
+// such a route.
+func (r *poolRun) checkDefaultPath(ctx context.Context) error {
+	status, err := r.get(ctx)
+	switch {
+	case err != nil:
+		return err
+	case status/100 == 2:
+		r.hasDefaultPath.Store(true)
+	case status/100 == 5 && r.hasDefaultPath.Load():
+		return statusError{defaultHealthPath, status}
 	}
 	return nil
 }
@@ -111,7 +138,7 @@ func (r *poolRun) get(ctx context.Context) (int, error) {
 	raw.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	status, _, err := raw.Do(ctx, http.MethodGet, "http://"+r.address+cmp.Or(r.health, defaultHealthPath), nil)
 	if err == nil {
-		r.respondedAt.Store(new(time.Now()))
+		r.noteResponse()
 	}
 	return status, err
 }

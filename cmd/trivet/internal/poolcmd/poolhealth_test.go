@@ -32,7 +32,7 @@ func startService(t *testing.T, serve func(net.Conn)) *poolRun {
 			conn.Close()
 		}
 	})
-	r := &poolRun{address: l.Addr().String(), healthTimeout: time.Second}
+	r := &poolRun{address: l.Addr().String(), healthTimeout: time.Second, hung: time.Minute}
 	r.Log = io.Discard
 	return r
 }
@@ -93,6 +93,30 @@ func TestTheDefaultCheckDetectsStuckHandlersInAServerThatStillReads(t *testing.T
 	require.Error(t, r.checkHealth(t.Context()))
 }
 
+func TestTheDefaultCheckFailsAServerErrorOnceTheRouteHasSucceeded(t *testing.T) {
+	var status atomic.Int64
+	r := startService(t, func(conn net.Conn) { respond(int(status.Load()))(conn) })
+	r.healthTimeout = time.Minute
+	for i, step := range []struct {
+		status int64
+		passes bool
+	}{{503, true}, {500, true}, {200, true}, {503, false}, {404, true}, {500, false}, {204, true}} {
+		status.Store(step.status)
+		require.Equal(t, step.passes, r.checkHealth(t.Context()) == nil, "step %d", i)
+	}
+}
+
+func TestAServiceGetsNoRequestIfHangsAreNotDetected(t *testing.T) {
+	var received atomic.Int64
+	r := startService(t, func(conn net.Conn) {
+		n, _ := conn.Read(make([]byte, 1))
+		received.Add(int64(n))
+	})
+	r.healthTimeout, r.hung = time.Minute, 0
+	require.NoError(t, r.checkHealth(t.Context()))
+	require.Zero(t, received.Load())
+}
+
 func TestAServiceThatHasNeverReactedToACheckIsNotHung(t *testing.T) {
 	t.Parallel()
 	r := startService(t, func(net.Conn) { <-t.Context().Done() })
@@ -130,7 +154,11 @@ func TestACheckBehindABacklogFailsAsBusyOnlyWhileTheBacklogAdvances(t *testing.T
 		require.NoError(t, err)
 	}
 	require.ErrorIs(t, r.checkHealth(t.Context()), errBusy)
-	require.NotNil(t, r.respondedAt.Load())
+	require.NotNil(t, r.aliveAt.Load())
+
+	r.respondedAt.Store(new(time.Now().Add(-2 * r.hung)))
+	require.NotErrorIs(t, r.checkHealth(t.Context()), errBusy, "heartbeats look like a backlog, so it is no excuse for ever")
+	r.noteResponse()
 
 	hang.Store(true)
 	require.Eventually(t, hung.Load, time.Minute, time.Millisecond)

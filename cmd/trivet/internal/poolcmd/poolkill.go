@@ -30,7 +30,7 @@ func (r *poolRun) awaitLastingHang(ctx context.Context) <-chan struct{} {
 	})
 	watch := hangWatch{
 		limit: r.killAfter(), interval: r.hung / 10, timeout: r.healthTimeout, check: r.checkHealth, started: r.passedCheck.Load,
-		lastResponse: func() time.Time { return *r.respondedAt.Load() },
+		lastResponse: func() time.Time { return *r.aliveAt.Load() },
 		excused:      func(ctx context.Context) bool { return drained.Load() || !r.clusterServes(ctx) },
 	}
 	lasts := make(chan struct{})

@@ -85,7 +85,7 @@ func (l *poolLife) live(running context.Context) error {
 		hangs := l.awaitHang(joining)
 		select {
 		case <-hangs:
-			l.run.say("the command has not responded for %v: removed from the pool until it recovers", l.run.hung)
+			l.run.say("the command has failed its health checks for %v: removed from the pool until it recovers", l.run.hung)
 			hung, drained = true, m.Drained()
 			l.run.leave(m)
 			continue

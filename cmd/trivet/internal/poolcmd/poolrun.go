@@ -40,8 +40,9 @@ Ctrl-C does. Other signals reach only CMD, and the processes that it leaves
 behind receive SIGTERM.
 
 CMD is healthy when --health returns 2xx. Without that flag, any response to
-GET /healthz will do, and a service that does not speak HTTP only has to close
-the connections that its callers have closed.
+GET /healthz will do, except a 5xx after an earlier 2xx. A service that does not
+speak HTTP only has to close the connections that its callers have closed. With
+--hung 0s and no --health, CMD gets no request.
 
 With --kill-hung, a CMD that has not responded for twice --hung is killed, and
 the exit status is 1. That does not happen before CMD has first been healthy,
@@ -113,11 +114,12 @@ type poolRun struct {
 	drain, timeout, healthTimeout   time.Duration
 	// passedCheck is set once the command has passed a check by responding to it.
 	passedCheck atomic.Bool
-	// respondedAt is when a check last got a response, or found the command busy. It is set before passedCheck.
-	respondedAt atomic.Pointer[time.Time]
-	// speaksHTTP and saidSilent belong to checkResponds.
-	speaksHTTP atomic.Bool
-	saidSilent sync.Once
+	// respondedAt is when a check last got a response, and aliveAt when one last got a response or found the command
+	// busy. Both are set before passedCheck.
+	respondedAt, aliveAt atomic.Pointer[time.Time]
+	// speaksHTTP, hasDefaultPath and saidSilent belong to checkResponds.
+	speaksHTTP, hasDefaultPath atomic.Bool
+	saidSilent                 sync.Once
 }
 
 func (r *poolRun) instance() client.Instance {
