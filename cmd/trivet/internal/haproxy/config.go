@@ -150,9 +150,6 @@ global
     # Written by "trivet pool haproxy": a reload, or a start without Trivet, finds the instances here.
     server-state-file {{.StateFile}}
 {{- end}}
-    # Keep reusing connections to the instances while callers hold many idle ones.
-    tune.pool-low-fd-ratio 80
-    tune.pool-high-fd-ratio 90
 
 defaults
     mode http
