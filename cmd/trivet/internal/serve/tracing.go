@@ -3,6 +3,7 @@ package serve
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -97,9 +98,16 @@ func (t collectorTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // so that the connection is reused
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if resp.StatusCode/100 != 2 {
 		return nil, fmt.Errorf("the collector returned status %d", resp.StatusCode)
+	}
+	var result struct {
+		PartialSuccess struct{ RejectedSpans json.Number } // OTLP allows a number or a string
+	}
+	_ = json.Unmarshal(body, &result) // any other body is a success
+	if rejected, _ := result.PartialSuccess.RejectedSpans.Int64(); rejected > 0 {
+		return nil, fmt.Errorf("the collector rejected %d of the spans", rejected)
 	}
 	return &http.Response{StatusCode: resp.StatusCode, Body: http.NoBody}, nil
 }

@@ -143,6 +143,16 @@ func TestRejectedExportIsLoggedWithItsStatusAndWithoutItsBody(t *testing.T) {
 	}
 }
 
+func TestRejectedSpansAreLoggedWithoutTheCollectorsMessage(t *testing.T) {
+	for _, count := range []string{`"1"`, `1`} {
+		log := logOfOneExport(t, func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, `{"partialSuccess":{"rejectedSpans":`+count+`,"errorMessage":"`+r.RequestURI+`"}}`)
+		})
+		require.Contains(t, log, "the collector rejected 1 of the spans")
+		require.NotContains(t, log, "secret")
+	}
+}
+
 func TestAcceptedExportIsNotLoggedAsAnOutage(t *testing.T) {
 	for _, body := range []string{`{"partialSuccess":{"errorMessage":"a warning"}}`, `"OK"`} {
 		require.Empty(t, logOfOneExport(t, func(w http.ResponseWriter, _ *http.Request) {
