@@ -25,9 +25,14 @@ type profile struct {
 	err error
 }
 
-// awsSyntax makes the parser read a file as AWS does: sections inherit nothing, and a value may contain # and quotes.
+// awsSyntax makes the parser read a file as AWS does: sections inherit nothing, the names of settings have any case,
+// and a value may contain # and quotes.
+//
+// The AWS SDK's own package cannot replace this code. It runs credential_process with sh, which the container image lacks,
+// quotes that command's secret output in its errors, and skips the first section after a byte order mark.
 var awsSyntax = ini.LoadOptions{
 	AllowNestedValues: true, ChildSectionDelimiter: "\n", SpaceBeforeInlineComment: true, PreserveSurroundedQuote: true, IgnoreContinuation: true,
+	InsensitiveKeys: true,
 }
 
 // readProfile reads the profile's settings. Those in the credentials file override those in the config file.

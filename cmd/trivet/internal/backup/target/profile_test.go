@@ -75,6 +75,8 @@ func TestAnUnusableProfileIsExplained(t *testing.T) {
 	m, _ := newMock(t)
 	for settings, says := range map[string]string{
 		"role_arn = arn\nsource_profile = base\n":                  "role_arn is not supported",
+		"role_arn = arn\nsource_profile = p\n" + profileKeys:       "role_arn is not supported",
+		"credential_process = cat 'unclosed\n":                     "credential_process failed",
 		"credential_process = false\n":                             "credential_process failed",
 		"sso_role_name = r\nsso_account_id = 1\nsso_session = s\n": "aws sso login",
 		"region = eu-west-1\n":                                     "it has no access key",
@@ -101,13 +103,13 @@ func TestAProfileUsesOnlyItsOwnCredentials(t *testing.T) {
 	issued := filepath.Join(dir, "issued no#1.json")
 	require.NoError(t, os.WriteFile(issued, []byte(`{"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}`), 0o600))
 	useProfile(t, profileKeys+"[profile p.sso]\nsso_role_name = r\nsso_account_id = 1\nsso_session = s\n"+
-		"[profile a.process]\ncredential_process = cat  \""+issued+"\"\n[profile a.none]\nregion = eu-west-1\n")
+		"[profile a.process]\ncredential_process = cat  \""+issued+"\"\n[profile a.quoted]\ncredential_process = 'cat' '"+issued+"'\n[profile a.none]\nregion = eu-west-1\n")
 	keys := filepath.Join(dir, "credentials")
 	require.NoError(t, os.WriteFile(keys, []byte("[a]\naws_access_key_id = a\naws_secret_access_key = \"s\" # comment\naws_session_token = t\n"+
-		"[a.keys]\naws_access_key_id = keys\naws_secret_access_key = s#;s\n"), 0o600))
+		"[a.keys]\naws_access_key_id = keys\naws_secret_access_key = s#;s\n[Upper]\nAWS_ACCESS_KEY_ID = upper\nAws_Secret_Access_Key = s\n"), 0o600))
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", keys)
 	for name, want := range map[string]string{
-		"a": "a/s/t", "a.keys": "keys/s#;s/", "a.process": "process/s/",
+		"a": "a/s/t", "a.keys": "keys/s#;s/", "a.process": "process/s/", "a.quoted": "process/s/", "Upper": "upper/s/",
 		"a.none": "it has no access key", "a.missing": "neither the config file", "p.sso": "would inherit aws_access_key_id",
 	} {
 		t.Setenv("AWS_PROFILE", name)

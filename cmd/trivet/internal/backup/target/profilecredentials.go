@@ -1,14 +1,14 @@
 package target
 
 import (
-	"encoding/csv"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os/exec"
-	"strings"
 	"time"
 
+	"github.com/kballard/go-shellquote"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"gopkg.in/ini.v1"
 )
@@ -51,6 +51,8 @@ func (p *profile) credentials(cc *credentials.CredContext) (v credentials.Value,
 		return v, p.err
 	case !p.exists:
 		return v, errors.New("neither the config file nor the credentials file has it")
+	case p.settings["role_arn"] != "": // the profile's keys only serve to assume the role, and are another identity
+		return v, errors.New("role_arn is not supported: use another profile with credential_process = aws configure export-credentials --profile " + p.name)
 	case id != "" && secret != "":
 		return credentials.Value{AccessKeyID: id, SecretAccessKey: secret, SessionToken: p.settings["aws_session_token"]}, nil
 	case id != "" || secret != "":
@@ -62,8 +64,6 @@ func (p *profile) credentials(cc *credentials.CredContext) (v credentials.Value,
 			return v, fmt.Errorf("its credential_process failed: %w", err)
 		}
 		return v, nil
-	case p.settings["role_arn"] != "":
-		return v, errors.New("role_arn is not supported: use another profile with credential_process = aws configure export-credentials --profile " + p.name)
 	}
 	return v, errNoKeys
 }
@@ -83,14 +83,11 @@ func (p *profile) ssoCredentials(cc *credentials.CredContext) (credentials.Value
 	return (&credentials.FileAWSCredentials{Filename: p.ssoFile, Profile: p.ssoSection}).RetrieveWithCredContext(cc)
 }
 
-// runCredentialProcess runs a command without a shell. As AWS specifies, double quotes surround an argument that has
-// spaces.
+// runCredentialProcess runs a command without a shell. Its quotes and escapes are those of a POSIX shell.
 func runCredentialProcess(command string) (v credentials.Value, err error) {
-	words := csv.NewReader(strings.NewReader(strings.ReplaceAll(command, "\t", " ")))
-	words.Comma, words.TrimLeadingSpace, words.LazyQuotes = ' ', true, true
-	args, err := words.Read()
-	if err != nil {
-		return v, err
+	args, err := shellquote.Split(command)
+	if err != nil || len(args) == 0 {
+		return v, cmp.Or(err, errors.New("it has no command"))
 	}
 	out, err := exec.Command(args[0], args[1:]...).Output()
 	if err != nil {
