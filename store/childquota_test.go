@@ -243,6 +243,30 @@ func TestSkippedPiecesOfASnapshotCountTowardTheirChildren(t *testing.T) {
 	require.Positive(t, skipped)
 }
 
+func TestOnlyWritesUnderAChildQuotaAreChargedForIt(t *testing.T) {
+	s := storeWithQuota(t, 0)
+	work := func(key string) uint64 {
+		do(t, s, putOp(key, ""))
+		return s.Work()
+	}
+	plain := work("u/a/1")
+	require.Nil(t, applyOne(t, s, eachCommand("t/", 1000)))
+	require.Equal(t, []uint64{plain, plain + childWork}, []uint64{work("u/a/2"), work("t/a/1")})
+}
+
+func TestReadsProtectTheKeysOfAFullChild(t *testing.T) {
+	s := storeWithQuota(t, 0)
+	require.Nil(t, applyOne(t, s, eachCommand("t/", 400)))
+	do(t, s, marked(sizedPut("t/a/1", 200)))
+	do(t, s, marked(sizedPut("t/a/2", 200)))
+	do(t, s, putOp("later", ""))
+	require.Nil(t, s.NextReadReport())
+	s.Get([]byte("t/a/1"))
+	require.Nil(t, applyOne(t, s, s.NextReadReport()))
+	do(t, s, sizedPut("t/a/3", 200))
+	require.Equal(t, []string{"later", "t/a/1", "t/a/3"}, sorted(liveItems(s)))
+}
+
 func TestAFullStoreNamesTheUsageCommand(t *testing.T) {
 	require.Contains(t, applyOne(t, storeWithQuota(t, 100), opCommand(putOp("a", ""))).GetDetail(), "trivet usage")
 }
