@@ -6,6 +6,7 @@ import unittest
 import uuid
 from contextlib import suppress
 from functools import partial
+from unittest import mock
 
 from trivet import AsyncClient, Client, Once, TrivetError
 
@@ -99,6 +100,35 @@ class TransactionTest(unittest.TestCase):
         asyncio.run(burst())
         self.assertEqual(len({item.value for item in self.client.list(self.prefix)}), 60)
         self.assertLessEqual(len(runs), 3 * 60)
+
+    def test_a_transaction_does_not_race_the_holder_of_a_turn_who_has_made_the_same_read(self):
+        async def race(key, read):
+            async def hold(tx):
+                await read(tx, key)
+                runs.append("holder")
+                if len(runs) == 1:
+                    await client.put(key, 0)
+                else:
+                    holding.set()
+                    for other in (1, 2):
+                        await client.transaction(partial(read, key=f"{key}/{other}"))
+                tx.put(key, 1)
+
+            async def follow(tx):
+                await holding.wait()
+                await read(tx, key)
+                runs.append("late")
+                tx.put(key, 2)
+
+            runs, holding = [], asyncio.Event()
+            async with AsyncClient(timeout=60) as client:
+                await asyncio.gather(client.transaction(hold), client.transaction(follow))
+                return runs, (await client.get(key)).value
+
+        reads = [lambda tx, key: tx.get(key), lambda tx, key: anext(tx.list(key), None)]
+        with mock.patch("trivet._turns.LONGEST_TURN", 600):
+            for key, read in zip(self.keys, reads, strict=False):
+                self.assertEqual(asyncio.run(race(key, read)), (["holder", "holder", "late"], 2))
 
     def test_a_request_and_a_job_apply_their_transaction_once(self):
         def increment(tx):

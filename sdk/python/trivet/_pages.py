@@ -48,7 +48,7 @@ def of_prefix(client: Reader, prefix: str, after: str | None, reverse: bool, lim
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
         check = {"check": client._checking or None}
-        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **client._begin_page(timeout)))
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **await client._begin_page(timeout)))
         items = [item_of(raw) for raw in page["items"]]
         return items, items[-1].key if page.get("next") else None
 

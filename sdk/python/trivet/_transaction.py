@@ -11,6 +11,7 @@ from ._api import Api
 from ._errors import TrivetError
 from ._once import Record
 from ._operation import TXN
+from ._read_turn import ReadTurn
 from ._turns import Turn
 from ._tx_state import TxState
 from ._values import Duration
@@ -37,26 +38,28 @@ class Transaction:
         """Calls `body` until an attempt has no conflict or too little time is left, and returns its result."""
         runtime, turns, limit = self.api.runtime, self.api.process.turns, self.api.timeout(timeout)
         deadline, last_wait, nested = monotonic() + limit, monotonic() + 0.9 * limit, _RUNNING.get()
-        names, conflicts = set(self.keys), 0
-        turn = Turn(runtime, () if nested else names)
+        turn, read_turn = Turn(runtime, () if nested else self.keys), ReadTurn(self.api, 0 if nested else last_wait)
+        conflicts, state = 0, None
         try:
             while True:
                 if not turn.granted:
+                    read_turn.end(
+                        wrote=True
+                    )  # the turns of the keys come first, or two transactions could wait for each other
                     await turns.take(turn, conflicts, last_wait)
-                began, state = monotonic(), TxState(self.api, deadline, self.stop)
+                began, state = monotonic() - read_turn.waited, TxState(self.api, read_turn, deadline, self.stop)
                 if (result := await self._attempt(state, turn)) is not _CONFLICT:
                     return result
-                took, conflicts = monotonic() - began, conflicts + 1
-                changed = await self._changed_reads(state, names)
+                took, conflicts = monotonic() - read_turn.waited - began, conflicts + 1
+                changed = await self._changed_reads(state, {*self.keys, read_turn.name})
+                read_turn.conflicted(changed.difference(self.keys))
                 if (spare := deadline - monotonic() - 2 * took) <= 0:
                     detail = "other writes changed what the transaction had read until its timeout"
                     raise TrivetError({"code": "precondition_failed", "detail": detail})
                 # The first pauses are short, because other transactions may be waiting for this one's turn.
                 await runtime.sleep(random.uniform(0, min(took * 2 ** min(conflicts, 9) / 8, LONGEST_PAUSE, spare)))
-                if changed and names.isdisjoint(changed) and not nested:
-                    turns.end(turn)
-                    turn = Turn(runtime, names := {*self.keys, min(changed)})
         finally:
+            read_turn.end(bool(turn.writes and state and read_turn.name and state.writes_to(read_turn.name)))
             turns.end(turn)
 
     async def _attempt(self, state: TxState, turn: Turn) -> object:
@@ -118,7 +121,7 @@ class Transaction:
         txn = {"if": [comparison for _, comparison in state.reads()]}
         return bool((await self._send(state, txn, repeatable=True))["succeeded"])
 
-    async def _changed_reads(self, state: TxState, known: set[str]) -> set[str]:
+    async def _changed_reads(self, state: TxState, known: set[str | None]) -> set[str]:
         """Returns the keys, queries and listings that have caused a conflict, or none if it cannot tell or all are known.
 
         Taking turns at everything that was read would line up transactions that only share a setting.

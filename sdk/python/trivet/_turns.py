@@ -18,7 +18,8 @@ LONGEST_TURN = 1.0  # its holder may be waiting for an update in another thread
 
 
 class Turn:
-    def __init__(self, runtime: Runtime[Any], keys: Iterable[str]) -> None:
+    def __init__(self, runtime: Runtime[Any], keys: Iterable[str], read: str | None = None) -> None:
+        self.read = read  # describes the read that it was taken for, if any
         self.queues = {(runtime.loop(), key) for key in keys}  # only its own loop may wake a task
         self.moved = runtime.event()
         self.expires = monotonic() + LONGEST_TURN  # extended while it waits
@@ -34,6 +35,12 @@ class Turns:
         self._runtime = runtime
         self._mutex = threading.RLock()  # never held during a wait; reentrant for signal handlers
         self._queues: dict[Hashable, dict[Turn, None]] = {}
+
+    def read_of(self, key: str) -> str | None:
+        """Returns the `read` of the turn that holds a key."""
+        with self._mutex:
+            queue = self._queues.get((self._runtime.loop(), key))
+            return next(iter(queue)).read if queue else None
 
     async def take(self, turn: Turn, conflicts: int, until: float) -> None:
         """Returns when the turn is granted, when the update may go on without it, or at `until`. It must then `end`."""

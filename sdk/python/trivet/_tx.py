@@ -22,12 +22,12 @@ class _CheckedReader(Reader):
 
     _checking = True
 
-    def __init__(self, state: TxState, *name: object) -> None:
-        self._api, self._state, self._name = state.api, state, name
+    def __init__(self, state: TxState, subject: str, query: Mapping[str, object]) -> None:
+        self._api, self._state, self._subject, self._query = state.api, state, subject, query
         self._on_check: Callable[[str], None] | None = None
 
-    def _begin_page(self, timeout: Duration | None) -> dict[str, Any]:
-        self._on_check = self._on_check or self._state.begin_pages(*self._name)
+    async def _begin_page(self, timeout: Duration | None) -> dict[str, Any]:
+        self._on_check = self._on_check or await self._state.begin_pages(self._subject, self._query)
         limits = self._state.limits()
         return limits if timeout is None else limits | {"timeout": min(limits["timeout"], in_seconds(timeout))}
 
@@ -141,18 +141,27 @@ class BaseTx:
     @like(Calls.query_page)
     async def _query_page(self, index: str, **query: Any) -> Page:
         with self._state.guarded():
-            return await Calls.query_page(_CheckedReader(self._state, index, query.get("equal")), index, **query)
+            return await Calls.query_page(_CheckedReader(self._state, index, query), index, **query)
 
     def _list(
         self, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None
     ) -> Pages:
         with self._state.guarded():
-            pages = of_prefix(_CheckedReader(self._state, prefix), prefix, after, reverse, limit, timeout)
+            pages = of_prefix(
+                _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit}),
+                prefix,
+                after,
+                reverse,
+                limit,
+                timeout,
+            )
         return pages.within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
         with self._state.guarded():
-            pages = of_index(_CheckedReader(self._state, index, query.get("equal")), index, after, limit, query)
+            pages = of_index(
+                _CheckedReader(self._state, index, query | {"after": after, "limit": limit}), index, after, limit, query
+            )
         return pages.within(self._state.guarded)
 
 

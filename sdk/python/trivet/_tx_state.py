@@ -11,6 +11,7 @@ from ._api import Api
 from ._errors import TrivetError
 from ._json import Encoder
 from ._key_ranges import covered_by, overlap, written_by
+from ._read_turn import ReadTurn
 from ._values import BINARY, Item, escape, item_of, operations
 from ._writes import Fields, key_field
 
@@ -42,8 +43,9 @@ def _copy(value: Any) -> Any:
 
 
 class TxState:
-    def __init__(self, api: Api, deadline: float, stop: Callable[[], bool] | None) -> None:
+    def __init__(self, api: Api, turn: ReadTurn, deadline: float, stop: Callable[[], bool] | None) -> None:
         self.api, self.encoder, self._deadline, self._stop = api, Encoder(document=True), deadline, stop
+        self._turn = turn
         self.stored: dict[str, Fields | None] = {}  # what the cluster had for each key that was loaded
         self._pages: list[tuple[str, Fields]] = []  # the check of each page, with the name of its query or listing
         self._writes: list[Fields] = []
@@ -72,7 +74,10 @@ class TxState:
     async def get_many(self, keys: Sequence[str]) -> list[Item | None]:
         """Returns the items of keys, as the earlier puts and deletes have left them."""
         own = [self._own_write(key) for key in keys]
-        await self.load(key for key, op in zip(keys, own, strict=True) if not op)
+        unread = [key for key, op in zip(keys, own, strict=True) if not op and key not in self.stored]
+        for key in unread:
+            await self._turn.before(key, key)
+        await self.load(unread)
         found = [self._after(op) if op else self.stored[key] for key, op in zip(keys, own, strict=True)]
         # The function may change a value in place, and then read its key again.
         return [item_of(_copy(raw), raw.get("remaining_ms")) if raw else None for raw in found]
@@ -106,6 +111,14 @@ class TxState:
         """Reports whether an operation may write the key."""
         return key in self._written or self._in_ops(key)
 
+    def writes_to(self, name: str) -> bool:
+        """Reports whether an operation may write to what a read has covered."""
+        if not (checks := [covered_by(check["unchanged"]) for own, check in self._pages if own == name]):
+            return self.writes(name)
+        return any(
+            overlap(written, covered) for written in written_by([*self._writes, *self.ops]) for covered in checks
+        )
+
     async def load(self, keys: Iterable[str]) -> None:
         """Reads the keys that were not read yet. The commit requires that they stay as they are."""
         if unread := [key for key in dict.fromkeys(keys) if key not in self.stored]:
@@ -136,13 +149,14 @@ class TxState:
         self.responses += 1
         return found
 
-    def begin_pages(self, *name: object) -> Callable[[str], None]:
+    async def begin_pages(self, subject: str, query: Mapping[str, object]) -> Callable[[str], None]:
         """Begins a query or a listing, and returns the function that takes the check of each of its pages.
 
         Its results do not reflect the writes of this transaction, so it is refused if it covers one that was made before
         it began.
         """
-        earlier = list(written_by([*self._writes, *self.ops]))
+        earlier, name = list(written_by([*self._writes, *self.ops])), f"\0{subject}\0{query.get('equal')}"
+        await self._turn.before(name, str({**query, "timeout": None}))
 
         def add(check: str) -> None:
             covered = covered_by(check)
@@ -151,7 +165,7 @@ class TxState:
                 start = covered[0].encode("latin-1").decode(errors="replace")
                 detail = f"a query or list would not see the earlier writes of this tx to keys from {start!r}"
                 raise _refusal("bad_request", f"{detail}: make it before those writes")
-            self._pages.append((f"\0{name}", {"unchanged": check}))
+            self._pages.append((name, {"unchanged": check}))
             self.responses += 1
 
         return add

@@ -11,6 +11,7 @@
  * @property {(txn: Txn) => Promise<TxnResult>} [commit] Sends the commit, even if the function has written nothing.
  */
 import { hasCode, TrivetError } from './errors.js';
+import { ReadTurn } from './read-turn.js';
 import { now, pause } from './time.js';
 import { TxState } from './tx-state.js';
 
@@ -23,16 +24,18 @@ const longestPause = 1000;
 export async function transact(api, body, options) {
   const { keys = [], timeout = api.transport.config.timeout, signal } = options;
   const deadline = now() + timeout;
-  let names = keys;
-  let turn = await api.turns.take(names, 0, deadline, signal);
+  const readTurn = new ReadTurn(api.turns, deadline, signal);
+  let turn = await api.turns.take(keys, 0, deadline, signal);
+  let state;
   try {
     for (let conflicts = 1; ; conflicts++) {
-      const state = new TxState(api, deadline, signal);
-      const began = now();
+      state = new TxState(api, readTurn, deadline, signal);
+      const began = now() - readTurn.waited;
       const outcome = await attempt(state, turn, body, options);
       if (outcome) return outcome.result;
-      const round = now() - began;
-      const changed = await changedReads(state, names, options.record?.key);
+      const round = now() - readTurn.waited - began;
+      const changed = await changedReads(state, [...keys, readTurn.name], options.record?.key);
+      readTurn.conflicted(changed.filter((name) => !keys.includes(name)));
       const spare = deadline - now() - 2 * round;
       if (spare <= 0) {
         const detail = 'other writes changed what the transaction had read until its timeout';
@@ -40,14 +43,14 @@ export async function transact(api, body, options) {
       }
       // The first pauses are short, because other transactions may be waiting for this one's turn.
       await pause(Math.random() * Math.min(round * Math.min(2 ** conflicts / 8, 64), longestPause, spare), signal);
-      const moves = changed.length > 0 && !changed.some((name) => names.includes(name));
-      if (moves) names = [...keys, ...changed.slice(0, 1)];
-      if (moves || !turn.granted()) {
+      if (!turn.granted()) {
+        readTurn.end(true); // the turns of the keys come first, or two transactions could wait for each other
         turn.end();
-        turn = await api.turns.take(names, conflicts, deadline, signal);
+        turn = await api.turns.take(keys, conflicts, deadline, signal);
       }
     }
   } finally {
+    readTurn.end(turn.writes && Boolean(readTurn.name && state?.writesTo(readTurn.name)));
     turn.end();
   }
 }
@@ -116,7 +119,7 @@ async function consistent(state, failure) {
 /**
  * Returns the keys, queries and listings that have caused a conflict, in order, or none if it cannot tell or all are
  * among the known names. Taking turns at everything that was read would line up transactions that only share a setting.
- * @type {(state: TxState, known: readonly string[], record?: string) => Promise<string[]>}
+ * @type {(state: TxState, known: (string | undefined)[], record?: string) => Promise<string[]>}
  */
 async function changedReads(state, known, record) {
   const reads = state.reads().filter(([name]) => name !== record);

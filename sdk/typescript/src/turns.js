@@ -25,15 +25,20 @@ const longestChange = 1000;
 export class Turns {
   /**
    * Only keys in use have an entry.
-   * @type {Map<string, {gate: Gate, users: number}>}
+   * @type {Map<string, {gate: Gate, users: number, read?: string}>}
    */
   #lines = new Map();
 
+  /** Returns the `read` with which the turn at a key was last taken. @param {string} key */
+  readOf(key) {
+    return this.#lines.get(key)?.read;
+  }
+
   /**
    * Waits for the turn at all keys. Taking them in order prevents a deadlock.
-   * @type {(keys: readonly string[], conflicts: number, deadline: number, signal?: AbortSignal) => Promise<Turn>}
+   * @type {(keys: readonly string[], conflicts: number, deadline: number, signal?: AbortSignal, read?: string) => Promise<Turn>}
    */
-  async take(keys, conflicts, deadline, signal) {
+  async take(keys, conflicts, deadline, signal, read) {
     /** @type {(() => void)[]} */
     const held = [];
     const release = () => held.splice(0).forEach((leave) => leave());
@@ -42,6 +47,7 @@ export class Turns {
         const leave = await this.#enter(key, conflicts, deadline, signal);
         if (!leave) break;
         held.push(leave);
+        Object.assign(this.#lines.get(key) ?? {}, { read });
       }
     } catch (error) {
       release();

@@ -1,7 +1,8 @@
 /** @import { Api } from './api.js' */
 /** @import { NumberText } from './encoding.js' */
 /** @import { KeyRange } from './key-ranges.js' */
-/** @import { Compare, Item, Op, OpResult, RawItem, TxnResult } from './types.js' */
+/** @import { ReadTurn } from './read-turn.js' */
+/** @import { Compare, Item, Op, OpResult, Query, RawItem, TxnResult } from './types.js' */
 /**
  * @typedef {object} Read
  * @property {RawItem & OpResult} [raw] It is undefined if the key is missing.
@@ -28,7 +29,7 @@ const tooLarge = () =>
 export class TxState {
   /** @type {Map<string, Read>} */
   #keys = new Map();
-  /** The check of each page, with the name of its query or listing. @type {[string, Compare][]} */
+  /** The check of each page, with the name of its query or listing. @type {[string, {unchanged: string}][]} */
   #pages = [];
   /** @type {Op[]} */
   #writes = [];
@@ -50,11 +51,13 @@ export class TxState {
 
   /**
    * @param {Api} api
+   * @param {ReadTurn} turn
    * @param {number} deadline
    * @param {AbortSignal} [signal]
    */
-  constructor(api, deadline, signal) {
+  constructor(api, turn, deadline, signal) {
     this.api = api;
+    this.turn = turn;
     this.deadline = deadline;
     this.signal = signal;
   }
@@ -95,7 +98,9 @@ export class TxState {
   /** Returns the items of keys, as the earlier puts and deletes have left them. @type {<T>(keys: readonly string[]) => Promise<(Item<T> | undefined)[]>} */
   async getMany(keys) {
     const own = keys.map((key) => this.#ownWrite(key));
-    await this.load(keys.filter((_, i) => !own[i]));
+    const unread = keys.filter((key, i) => !own[i] && !this.#keys.has(key));
+    for (const key of unread) if (this.turn.isDue(key, key)) await this.turn.take(key, key);
+    await this.load(unread);
     return keys.map((key, i) => {
       const { raw, texts } = own[i] ?? this.#keys.get(key) ?? {};
       if (!raw) return undefined;
@@ -126,6 +131,17 @@ export class TxState {
   /** Reports whether an operation may write the key. @param {string} key */
   writes(key) {
     return this.#written.has(key) || this.#inOps(key);
+  }
+
+  /** Reports whether an operation may write to what a read has covered. @param {string} name */
+  writesTo(name) {
+    const checks = this.#pages.flatMap(([own, check]) => (own === name ? [coveredBy(check.unchanged)] : []));
+    if (checks.length === 0) return this.writes(name);
+    return this.#ranges().some((range) => checks.some((covered) => overlap(range, covered)));
+  }
+
+  #ranges() {
+    return [...this.#writes, ...this.ops].flatMap(writtenBy);
   }
 
   /** Reads the keys that were not read yet. The commit requires that they stay as they are. @param {readonly string[]} keys */
@@ -173,10 +189,13 @@ export class TxState {
   /**
    * Begins a query or a listing, and returns the function that takes the check of each of its pages. Its results do
    * not reflect the writes of this transaction, so it is refused if it covers one that was made before it began.
-   * @type {(...name: unknown[]) => (check: string) => void}
+   * @type {(subject: string, query: Query) => Promise<(check: string) => void>}
    */
-  beginPages(...name) {
-    const earlier = [...this.#writes, ...this.ops].flatMap(writtenBy);
+  async beginPages(subject, query) {
+    const earlier = this.#ranges();
+    const name = `\0${subject}\0${query.equal ?? ''}`;
+    const read = String(Object.entries({ ...query, timeout: 0, signal: 0 }));
+    if (this.turn.isDue(name, read)) await this.turn.take(name, read);
     return (unchanged) => {
       const covered = coveredBy(unchanged);
       if (this.#keys.size + this.#pages.length >= maxOperations) throw tooLarge();
@@ -185,7 +204,7 @@ export class TxState {
         const detail = `a query or list would not see the earlier writes of this tx to keys from ${start}: make it before those writes`;
         throw refusal('bad_request', detail);
       }
-      this.#pages.push([`\0${name}`, { unchanged }]);
+      this.#pages.push([name, { unchanged }]);
       this.responses++;
     };
   }

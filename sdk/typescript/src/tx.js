@@ -1,3 +1,4 @@
+/** @import { OnCheck } from './pages.js' */
 /** @import { TxState } from './tx-state.js' */
 /** @import * as t from './types.js' */
 import { requireValues } from './conditions.js';
@@ -38,9 +39,9 @@ export function txOf(state) {
     };
   };
 
-  /** @type {<T>(begin: () => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
-  async function* iterate(begin) {
-    const items = state.guarded(begin);
+  /** @type {<T>(subject: string, query: t.Query, begin: (onCheck: OnCheck) => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
+  async function* iterate(subject, query, begin) {
+    const items = await state.reading(async () => begin(await state.beginPages(subject, query)));
     for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
   }
 
@@ -53,14 +54,14 @@ export function txOf(state) {
         if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
         return state.getMany([...keys]);
       }),
-    list: (prefix, options = {}) => iterate(() => list(api, prefix, limited(options), state.beginPages(prefix))),
+    list: (prefix, options = {}) => iterate(prefix, options, (onCheck) => list(api, prefix, limited(options), onCheck)),
     queryPage: (index, query = {}) =>
-      state.reading(() => queryPage(api, index, limited(query), state.beginPages(index, query.equal))),
-    query: (index, query = {}) =>
-      iterate(() => {
-        const onCheck = state.beginPages(index, query.equal);
-        return matches((page) => queryPage(api, index, limited(page), onCheck), query);
+      state.reading(async () => {
+        const onCheck = await state.beginPages(index, query);
+        return queryPage(api, index, limited(query), onCheck);
       }),
+    query: (index, query = {}) =>
+      iterate(index, query, (onCheck) => matches((page) => queryPage(api, index, limited(page), onCheck), query)),
     put: (key, value, options = {}) =>
       write(options, putOptions, () => ({ op: 'put', key, value64: state.encode(value, key), ...putFields(options) })),
     // The patch is copied, because the function may change it before the commit.

@@ -104,6 +104,25 @@ test('transactions that share only a listing take turns', async () => {
   assert.ok(runs <= 3 * 60, `${runs} runs`);
 });
 
+test('a transaction does not race the holder of a turn who has made the same read', async () => {
+  for (const read of [(tx, key) => tx.get(key), (tx, key) => tx.list(key).next()]) {
+    const key = randomUUID();
+    const runs = [];
+    let late;
+    await trivet.transaction(async (tx) => {
+      await read(tx, key);
+      if (runs.push('holder') === 1) await trivet.put(key, 0);
+      else {
+        late ??= trivet.transaction(async (own) => (await read(own, key), runs.push('late'), own.put(key, 2)));
+        for (const other of [1, 2]) await trivet.transaction((own) => read(own, `${key}/${other}`));
+      }
+      tx.put(key, 1);
+    });
+    await late;
+    assert.deepEqual([runs, await valuesOf([key])], [['holder', 'holder', 'late'], [2]]);
+  }
+});
+
 test('a request and a job apply their transaction once', async () => {
   const [prefix, a] = newKeys();
   const queue = randomUUID();
