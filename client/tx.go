@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"trivet/internal/trivetpb"
@@ -18,12 +19,14 @@ type Tx struct {
 	read map[string]Item
 	// checks has a comparison for each page that was queried or listed.
 	checks []namedRead
+	// turn is that of the update, which keeps it across attempts.
+	turn *heldTurn
 	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
 	// record is the key of UpdateOnce's record, if any. Updates do not contend for it, so it gets no turn.
 	record string
-	// yielded is the total time for which reads have waited to let other clients go first (updateturns.go).
+	// yielded is the total time for which reads have waited to let other updates go first (updateturns.go).
 	yielded time.Duration
 	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
 	readFailed bool
@@ -35,6 +38,8 @@ type Tx struct {
 // namedRead is the comparison that validates a read, and the name of that read's turn (updateturns.go).
 type namedRead struct {
 	name string
+	// query describes the whole query or list. It is empty for a key.
+	query string
 	Compare
 }
 
@@ -179,21 +184,21 @@ func (tx *Tx) check(tooMany bool) *Error {
 	return nil
 }
 
-// conflicts returns, in order, the names of the keys, queries and lists that have changed since they were read, other
+// conflicts returns, in order, the reads of keys, queries and lists whose results have changed, other
 // than the record. It is called after a commit has conflicted, so that other commits pay nothing for it. It returns nil
 // if it cannot tell.
-func (tx *Tx) conflicts() (changed []string) {
+func (tx *Tx) conflicts() (changed []namedRead) {
 	reads := slices.Clone(tx.checks)
 	for key, it := range tx.read {
 		if key != tx.record {
-			reads = append(reads, namedRead{key, Unchanged(it)})
+			reads = append(reads, namedRead{name: key, Compare: Unchanged(it)})
 		}
 	}
 	if len(reads) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(reads, func(r namedRead) bool { return r.name != reads[0].name }) {
-		return []string{reads[0].name}
+		return reads[:1]
 	}
 	txn := tx.c.Txn()
 	for _, r := range reads {
@@ -202,10 +207,10 @@ func (tx *Tx) conflicts() (changed []string) {
 	res, _ := txn.Commit(tx.ctx, Stale()) // the client has seen the revision of the conflict
 	for i, r := range res.Results {
 		if !r.Txn.Succeeded {
-			changed = append(changed, reads[i].name)
+			changed = append(changed, reads[i])
 		}
 	}
-	slices.Sort(changed)
+	slices.SortStableFunc(changed, func(a, b namedRead) int { return strings.Compare(a.name, b.name) })
 	return changed
 }
 

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -30,7 +31,7 @@ func (tx *Tx) QueryPage(index string, q Query) (Page[Item], error) {
 
 func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], err error) {
 	equal, _ := json.Marshal(q.Equal) // the query reports an invalid value
-	err = tx.checkedRead(index+string(equal), earlier, func(ctx context.Context, p *params) error {
+	err = tx.checkedRead(index+string(equal), fmt.Sprint(index, q), earlier, func(ctx context.Context, p *params) error {
 		page, err = tx.c.queryPage(ctx, index, q, p)
 		return err
 	}, &noParams)
@@ -40,7 +41,7 @@ func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], er
 // List is like [Client.List], with the semantics of [Tx.Query]. It does not accept AtRevision.
 func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		err := tx.checkedRead(keys.start, len(tx.ops), func(ctx context.Context, p *params) error {
+		err := tx.checkedRead(keys.start, fmt.Sprint("list", keys), len(tx.ops), func(ctx context.Context, p *params) error {
 			return tx.c.list(ctx, keys, p, func(it Item) bool { return yield(it, nil) })
 		}, paramsOf(opts, ListOption.toList))
 		if err != nil {
@@ -51,7 +52,7 @@ func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 
 // Count is like [Client.Count], with the semantics of [Tx.Query]. It returns [ErrTooLarge] for more than 100,000 keys.
 func (tx *Tx) Count(keys KeyRange) (count uint64, err error) {
-	err = tx.checkedRead(keys.start, len(tx.ops), func(ctx context.Context, p *params) error {
+	err = tx.checkedRead(keys.start, fmt.Sprint("count", keys), len(tx.ops), func(ctx context.Context, p *params) error {
 		count, err = tx.c.countUnbatched(ctx, keys, p)
 		return err
 	}, &noParams)
@@ -59,22 +60,25 @@ func (tx *Tx) Count(keys KeyRange) (count uint64, err error) {
 }
 
 // checkedRead calls read with a copy of p that adds the check of each page to the commit. earlier is the number
-// of operations that the Tx had when the caller began to read. Reads with the same name share a turn.
-func (tx *Tx) checkedRead(name string, earlier int, read func(context.Context, *params) error, p *params) error {
+// of operations that the Tx had when the caller began to read. Reads with the same name share a turn, and
+// query describes what is read, apart from p.
+func (tx *Tx) checkedRead(name, query string, earlier int, read func(context.Context, *params) error, p *params) error {
 	if e := tx.check(false); e != nil {
 		return e
 	}
 	if p.hasRevision {
 		return tx.abortOn(refusal("update", trivetpb.Code_BAD_REQUEST, "a Tx cannot list an earlier revision"))
 	}
+	this := namedRead{name: "\x00" + name, query: fmt.Sprint(query, p.afterKey, p.limit, p.reverse)}
+	tx.yielded += tx.turn.join(tx.ctx, tx.c.updateTurns, this)
 	checked := *p
-	checked.onCheck = func(text string) error { return tx.addCheck(name, text, earlier) }
+	checked.onCheck = func(text string) error { return tx.addCheck(this, text, earlier) }
 	err := read(tx.ctx, &checked)
 	tx.readFailed = tx.readFailed || err != nil
 	return tx.abortOn(err)
 }
 
-func (tx *Tx) addCheck(name, text string, earlier int) error {
+func (tx *Tx) addCheck(read namedRead, text string, earlier int) error {
 	check := trivetpb.ParseCheck(text)
 	if check == nil {
 		return refusal("update", trivetpb.Code_INTERNAL, "the response has no valid check")
@@ -86,8 +90,17 @@ func (tx *Tx) addCheck(name, text string, earlier int) error {
 	if slices.ContainsFunc(tx.ops[:earlier], func(op Op) bool { return op.writesWithin(start, end) }) {
 		return refusal("update", trivetpb.Code_BAD_REQUEST, "a query or list would not see the earlier writes of this Tx to keys from %s: make it before those writes", quoteShort(start))
 	}
-	tx.checks = append(tx.checks, namedRead{"\x00" + name, Compare{observed: check}})
+	read.Compare = Compare{observed: check}
+	tx.checks = append(tx.checks, read)
 	return nil
+}
+
+// writesTo reports whether the Tx writes to a key that a query or list with the given name covers.
+func (tx *Tx) writesTo(name string) bool {
+	return slices.ContainsFunc(tx.checks, func(read namedRead) bool {
+		start, end := string(read.observed.Range.GetStart()), string(read.observed.Range.GetEnd())
+		return read.name == name && slices.ContainsFunc(tx.ops, func(op Op) bool { return op.writesWithin(start, end) })
+	})
 }
 
 // writesWithin reports whether the operation may write a key from start to end. An empty end is no bound.

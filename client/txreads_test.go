@@ -201,8 +201,11 @@ func TestUpdatesThatShareOnlyAListingNeedFewRetries(t *testing.T) {
 		cluster.Fail(trivettest.AnyMember, trivettest.Delay(2*time.Millisecond), trivettest.Times(1<<30))
 		var runs atomic.Int64
 		var racers sync.WaitGroup
-		errs := make([]error, callers)
+		errs := make([]error, 2*callers)
 		for i := range errs {
+			if i >= callers {
+				time.Sleep(3 * time.Millisecond) // these arrive while the others retry
+			}
 			racers.Go(func() {
 				_, errs[i] = c.Update(t.Context(), func(tx *client.Tx) error {
 					runs.Add(1)
@@ -213,6 +216,7 @@ func TestUpdatesThatShareOnlyAListingNeedFewRetries(t *testing.T) {
 		}
 		racers.Wait()
 		require.NoError(t, errors.Join(errs...))
-		require.LessOrEqual(t, runs.Load(), int64(3*callers))
+		// Those of the first half run again in their turn, and nearly all the others wait for theirs before they read.
+		require.LessOrEqual(t, runs.Load(), int64(3*callers+callers/4))
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,7 +21,9 @@ import (
 //     each commit, until no other client has committed during yieldTries consecutive yields. A client that
 //     always wins never sees another's commit, so it also yields every maxStreak commits.
 //
-// The first two rules also apply to a query, which is named by its index and its Equal, and to a list.
+// The first two rules also apply to a query, which is named by its index and its Equal, and to a list. A new update
+// also waits for that turn if it makes exactly the query that has conflicted, because racing the holder would double
+// the work. That ends once a holder does not write to what the query covers, or all who only read it would line up.
 //
 // A cluster lock would be strictly fair, but needs permissions that the caller may not have.
 const (
@@ -29,8 +32,8 @@ const (
 	yieldTries     = 3
 	maxStreak      = 32
 
-	// turnTimeout bounds the wait for a turn. This prevents a deadlock if the function of the update that holds
-	// the turn calls Update itself.
+	// turnTimeout bounds the wait for one holder of a turn. This prevents a deadlock if the function of that
+	// update calls Update itself.
 	turnTimeout = time.Second
 )
 
@@ -51,7 +54,12 @@ type updateTurn struct {
 	// taken is a semaphore of capacity 1, held by the update that has the turn.
 	taken chan struct{}
 
+	// holders counts the updates that have taken the turn.
+	holders atomic.Uint64
+
 	mu sync.Mutex
+	// query is the query or list at which new updates wait for the turn while it is taken.
+	query string
 	// key and revision identify the last commit. streak counts consecutive commits to the key since the last
 	// yield.
 	key      string
@@ -115,29 +123,80 @@ func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
 }
 
 // heldTurn is the turn that an update holds. The zero value holds none.
-type heldTurn struct{ *updateTurn }
+type heldTurn struct {
+	*updateTurn
+	// name is that of the read for which it was taken. wrote is set if the update has written to what that covers.
+	name  string
+	wrote bool
+}
 
 // moveTo waits for the turn of one of the reads that conflicted, unless it already holds one of theirs. It reports
-// whether it took a turn, and gives up after turnTimeout or when ctx ends.
-func (h *heldTurn) moveTo(ctx context.Context, turns *updateTurns, conflicts []string) bool {
-	if len(conflicts) == 0 || slices.ContainsFunc(conflicts, func(key string) bool { return turns.of(key) == h.updateTurn }) {
+// whether it took a turn.
+func (h *heldTurn) moveTo(ctx context.Context, turns *updateTurns, conflicts []namedRead) bool {
+	if len(conflicts) == 0 || slices.ContainsFunc(conflicts, func(r namedRead) bool { return turns.of(r.name) == h.updateTurn }) {
 		return false
 	}
 	h.release()
-	turn, timer := turns.of(conflicts[0]), time.NewTimer(turnTimeout)
-	defer timer.Stop()
+	if !h.take(ctx, turns, conflicts[0].name) {
+		return false
+	}
+	h.setQuery(conflicts[0].query)
+	return true
+}
+
+// join waits for the turn of a query or list that is known to conflict, unless it holds a turn. It returns the time waited.
+func (h *heldTurn) join(ctx context.Context, turns *updateTurns, read namedRead) time.Duration {
+	turn, began := turns.of(read.name), time.Now()
+	turn.mu.Lock()
+	contended := len(turn.taken) > 0 && turn.query == read.query
+	turn.mu.Unlock()
+	if contended && h.updateTurn == nil {
+		h.take(ctx, turns, read.name)
+	}
+	return time.Since(began)
+}
+
+// take waits for a turn, and reports whether it got it. It gives up if one holder keeps the turn for turnTimeout, or
+// once it has used half of the context's remaining time.
+func (h *heldTurn) take(ctx context.Context, turns *updateTurns, name string) bool {
+	turn := turns.of(name)
+	ctx, giveUp := context.WithTimeout(ctx, timeLeft(ctx)/2)
+	defer giveUp()
+	// The wait must not be interrupted to look at the holder, because it would lose its place in the line.
+	var watch func(holders uint64)
+	watch = func(holders uint64) {
+		time.AfterFunc(turnTimeout, func() {
+			if now := turn.holders.Load(); now != holders && ctx.Err() == nil {
+				watch(now)
+			} else {
+				giveUp()
+			}
+		})
+	}
+	watch(turn.holders.Load())
 	select {
 	case turn.taken <- struct{}{}:
-		h.updateTurn = turn
-	case <-timer.C:
+		turn.holders.Add(1)
+		h.updateTurn, h.name = turn, name
+		return true
 	case <-ctx.Done():
+		return false
 	}
-	return h.updateTurn != nil
+}
+
+func (t *updateTurn) setQuery(query string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.query = query
 }
 
 func (h *heldTurn) release() {
-	if h.updateTurn != nil {
-		<-h.taken
-		h.updateTurn = nil
+	if h.updateTurn == nil {
+		return
 	}
+	if !h.wrote {
+		h.setQuery("")
+	}
+	<-h.taken
+	h.updateTurn = nil
 }
