@@ -312,6 +312,9 @@ func (r *request) verdict(e *Error) verdict {
 	case e.Code == "locked":
 		// A retry could succeed once the lock is free, but the caller did not ask to wait.
 		return final
+	case e.Code == "upgrading":
+		// The feature level is the same on all members, and an upgrade can take hours.
+		return final
 	case e.Code == "overloaded" && r.noOverloadWait:
 		return final
 	case r.ownLog && e.Code == "compacted":

@@ -59,22 +59,16 @@ func (l *fileLoad) checkLevel(ctx context.Context) error {
 	if l.runningTTLKey == "" {
 		return nil
 	}
-	probe := func(wait time.Duration, expiry client.OpPutOption) error {
-		ctx, cancel := context.WithTimeout(ctx, wait)
+	probe := func(expiry client.OpPutOption) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		key := l.runningTTLKey
 		_, err := l.c.Txn().If(client.Absent(key), client.Exists(key)).Then(client.OpPut(key, nil, expiry)).Commit(ctx)
 		return err
 	}
-	// The client retries a refusal until the deadline, so only a cluster that is slow to respond gets the long one.
-	const short, long = time.Second, 10 * time.Second
-	both := client.WithTTLUntil(time.Hour, time.Now().Add(time.Hour))
-	err := probe(short, both)
-	if errors.Is(err, context.DeadlineExceeded) && !needsUpgrade(err) {
-		err = probe(long, both)
-	}
+	err := probe(client.WithTTLUntil(time.Hour, time.Now().Add(time.Hour)))
 	// To a member of 0.10, two deadlines are a bad request.
-	if needsUpgrade(err) || errors.Is(err, client.ErrBadRequest) && probe(long, client.WithTTL(time.Hour)) == nil {
+	if needsUpgrade(err) || errors.Is(err, client.ErrBadRequest) && probe(client.WithTTL(time.Hour)) == nil {
 		return cli.Failf(cli.ExitUnserved, "%s has real-time TTLs, which need feature level %d: upgrade all members, and run trivet cluster finalize if the level is held; nothing was written", l.log.name, store.LevelRealTime)
 	}
 	return nil

@@ -361,9 +361,8 @@ func rejectsRow(err error) bool {
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
 }
 
-// needsUpgrade reports whether err means that the cluster's feature level is too low for a write. The client
-// retries that refusal, so it is usually the cause of a timeout.
+// needsUpgrade reports whether err means that the cluster's feature level is too low for a write.
 func needsUpgrade(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && (e.Code == "upgrading" || slices.ContainsFunc(e.Unwrap(), needsUpgrade))
+	return ok && e.Code == "upgrading"
 }
