@@ -197,7 +197,7 @@ func RevisionTo(revision *uint64) ResultOption {
 }
 
 // IfRevision makes a write fail with [ErrConflict] unless the key's ModRevision equals the given
-// revision. For Put, 0 requires that the key does not exist. For Delete, 0 is invalid.
+// revision. For Put, 0 requires that the key does not exist. For Delete and Patch, 0 is invalid.
 //
 // A write whose conditions contradict each other fails with [ErrBadRequest].
 func IfRevision(modRevision uint64) ConditionOption {

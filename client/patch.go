@@ -51,7 +51,11 @@ type PatchResult struct {
 // JSON. Otherwise it fails like [Client.Put].
 func (c *Client) Patch(ctx context.Context, key string, patch []byte, opts ...PatchOption) (PatchResult, error) {
 	p := paramsOf(opts, PatchOption.toPatch)
-	res, err := c.write(ctx, patchCall, "patch "+quoteShort(key), patchOp(key, patch, p), p)
+	op := "patch " + quoteShort(key)
+	if p.condition.kind == ifAbsent {
+		return PatchResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a patch")
+	}
+	res, err := c.write(ctx, patchCall, op, patchOp(key, patch, p), p)
 	if err != nil {
 		return PatchResult{}, err
 	}

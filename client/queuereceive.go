@@ -132,7 +132,7 @@ func (r *receiver) check() *Error {
 	case r.limit < 1 || r.limit > maxReceiveJobs:
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the limit must be between 1 and %d jobs", maxReceiveJobs)
 	case r.maxAttempts < 0 || r.maxAttempts > math.MaxInt32:
-		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the maximum number of attempts must be between 0 and %d", math.MaxInt32)
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "MaxAttempts must be between 0 and %d", math.MaxInt32)
 	case r.wait < 0:
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the wait must not be negative")
 	}

@@ -162,7 +162,7 @@ func (w *worker) check() *Error {
 	case w.concurrency < 1 || w.concurrency > maxConcurrency:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the concurrency must be between 1 and %d", maxConcurrency)
 	case w.timeout < 0 || w.grace < 0:
-		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the job timeout and the shutdown grace must not be negative")
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "JobTimeout and ShutdownGrace must not be negative")
 	case w.firstBackoff < 0 || w.maxBackoff < w.firstBackoff || w.maxBackoff > 365*24*time.Hour:
 		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the backoff must be between 0 and its limit, which may be a year")
 	}
