@@ -82,7 +82,10 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 		}
 		return err
 	}}, queryFilters...)
-	if q.NoCount = !q.Count; q.Count && seen.Has(queryLimit) && q.Limit == 0 {
+	if q.NoCount = !q.Count; p == nil && seen.Has(queryLimit) && q.Limit == 0 {
+		if !q.Count {
+			return q, Invalid("limit: must be an integer from 1 to %d, or 0 together with count", MaxLimit)
+		}
 		q.CountOnly, q.Limit = true, 1 // a limit of 0 would select the store's default
 	}
 	return q, p
