@@ -124,7 +124,7 @@ func (g nullCases) of(schema map[string]any) (cases []nullCase) {
 
 func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) {
 	root, total := openAPIRoot(t), 0
-	variable, offset := regexp.MustCompile(`\{\w+\}`), regexp.MustCompile(` \(byte \d+\)`)
+	variable := regexp.MustCompile(`\{\w+\}`)
 	node := newSoloNode()
 	srv, err := New(node, Config{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
@@ -134,7 +134,7 @@ func TestNullInAnOptionalFieldThatIsNoConditionIsTreatedAsOmitted(t *testing.T) 
 		srv.ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
 		var problem struct{ Detail string }
 		_ = json.Unmarshal(w.Body.Bytes(), &problem)
-		return w.Code, offset.ReplaceAllString(problem.Detail, "")
+		return w.Code, problem.Detail
 	}
 	status, detail := send("PUT", "/v1/indexes/1", `{"prefix":"i/","fields":[{"field":"/n","type":"decimal"}]}`)
 	require.Less(t, status, 300, detail)

@@ -2,6 +2,7 @@ package strictjson
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -27,6 +28,7 @@ type Decoder struct {
 // Error describes a decoding error, with its field path and byte offset.
 type Error struct {
 	path []string
+	data []byte
 	Pos  int
 	Text string
 	// Refused, if not nil, is returned by Problem in place of a decoding error. Callers set it when a document
@@ -44,7 +46,8 @@ func (e *Error) in(step string) *Error {
 	return e
 }
 
-// Problem formats the error for the client, as in "ops[3].delta: … (byte 112)".
+// Problem formats the error for the client, as in "ops[3].delta: …". Only a document that is not valid JSON gets an
+// offset: in any other, the path is exact, and a library may have written the text.
 func (e *Error) Problem() *trivetpb.Problem {
 	if e.Refused != nil {
 		return e.Refused
@@ -59,11 +62,15 @@ func (e *Error) Problem() *trivetpb.Problem {
 	if where.Len() == 0 {
 		where.WriteString("the document")
 	}
-	return &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf("%s: %s (byte %d)", where.String(), e.Text, e.Pos)}
+	detail := where.String() + ": " + e.Text
+	if !jsontext.Value(e.data).IsValid() {
+		detail += fmt.Sprintf(" (byte %d)", e.Pos)
+	}
+	return &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: detail}
 }
 
 func (d *Decoder) Fail(format string, args ...any) *Error {
-	return &Error{Pos: d.Pos, Text: fmt.Sprintf(format, args...)}
+	return &Error{data: d.Data, Pos: d.Pos, Text: fmt.Sprintf(format, args...)}
 }
 
 // SkipSpace skips white space and returns the next byte, or 0 at the end.
