@@ -112,7 +112,12 @@ func scalarType(value []byte) (kind, fieldType string) {
 func (x *index) wrongQueryValue(f *trivetpb.IndexField, text []byte) *trivetpb.Problem {
 	p := problemf(trivetpb.Code_BAD_REQUEST, "the value for field %q must be %s", f.Field, fieldTypes[f.Type])
 	var d jsondoc.Document
-	if x.documents == 0 && d.Parse(text) {
+	switch valid := d.Parse(text); {
+	case valid && jsondoc.IsNull(d.Get(nil)) && f.Default != "":
+		p.Detail += ", not null: to find the documents in which it is missing or null, query for its default, " + f.Default
+	case valid && jsondoc.IsNull(d.Get(nil)):
+		p.Detail += `, not null: to find the documents in which it is missing or null, give the field a "default" in the index, and query for that`
+	case valid && x.documents == 0:
 		if kind, fieldType := scalarType(d.Get(nil)); kind != "" {
 			p.Detail += fmt.Sprintf("; the index has no entries: if documents have %s there, drop the index and create it with the type %s for that field", kind, fieldType)
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
 )
 
@@ -76,15 +77,24 @@ func (v *View) failureText(x *index) string {
 		retry = "drop the index and create it again"
 	}
 	why := indexFailures[x.failure]
-	if item, _ := v.Get([]byte(x.cursor)); x.failure == trivetpb.Code_NOT_INDEXABLE && x.isEncodedTwice(item.Value) {
-		why = whyEncodedTwice
+	if item, found := v.Get([]byte(x.cursor)); found && x.failure == trivetpb.Code_NOT_INDEXABLE {
+		var d jsondoc.Document
+		if x.isEncodedTwice(item.Value) {
+			why = whyEncodedTwice
+		} else if x.valuesOf(&d, d.Parse(item.Value)) == unindexable { // it may have been corrected since
+			why = x.whyOmitted(item.Value)
+		}
+	}
+	correct := "correct that"
+	if x.failure != trivetpb.Code_QUOTA_EXCEEDED {
+		correct = "correct the documents that trivet index report " + x.spec.Name + " lists"
 	}
 	for _, q := range v.rest.quotas {
 		if x.failure == trivetpb.Code_QUOTA_EXCEEDED && q.Indexes && strings.HasPrefix(x.cursor, q.Prefix) {
 			why += fmt.Sprintf(" (the prefix %q holds %d of %d bytes without it)", q.Prefix, q.UsedBytes, q.LimitBytes)
 		}
 	}
-	return fmt.Sprintf("the build failed at key %q: %s; correct that, then %s", x.cursor, why, retry)
+	return fmt.Sprintf("the build failed at key %q: %s; %s, then %s", x.cursor, why, correct, retry)
 }
 
 // currentIndex returns the named index. It fails if the View is at a past revision, because the entries match
