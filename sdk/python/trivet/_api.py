@@ -50,6 +50,7 @@ class Process:
         self.sessions = Sessions()
         self.turns = Turns(runtime)
         self.pending: set[object] = set()  # what `close` waits for
+        self.held: set[Any] = set()  # the event `lost` of each lock that is held
         self.batchers: dict[str, Batcher] = {}
 
 
@@ -227,6 +228,8 @@ class Api:
         process, self.closed = self.process, True
         patience, least = max(CLOSE_TIME, min(self.config.timeout / 3, LONGEST_CLOSE_TIME)), math.inf
         try:
+            for lost in process.held.copy():
+                lost.set()
             process.transport.streams.interrupt()
             while True:
                 if len(process.pending) < least:

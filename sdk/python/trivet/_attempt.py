@@ -111,7 +111,8 @@ class Attempt:
         self.sent = monotonic()
         body, end = self.call.batch.begin() if self.call.batch else (self.call.body, None)
         response = yield from self._exchange(connection, self.call, body)
-        result = response if response.status < 300 or response.status == 304 else _problem(response)
+        served = (response.status < 300 or response.status == 304) and not _is_foreign_page(self.call, response)
+        result = response if served else _problem(response)
         if response.status == 426 and self.endpoint.schemeless and not connection.secure:
             self._reusable = False
             self.endpoint.use_https()
@@ -161,6 +162,12 @@ class Attempt:
         endpoint.stopping = b"trivet-stopping" in response.headers
         self._reusable = intact and response.complete and response.reusable
         return response
+
+
+def _is_foreign_page(call: Call, response: Response) -> bool:
+    """Reports whether another server, such as a login page, has responded in a member's place."""
+    headers = response.headers
+    return b"trivet-node" not in headers and headers.get(b"content-type", b"").startswith(b"text/") and call.target.startswith("/v1/")
 
 
 def _problem(response: Response) -> Problem:

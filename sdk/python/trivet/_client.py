@@ -16,6 +16,8 @@ from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
 from ._worker import Worker
 
+_WORK_TIMES = ("visibility", "job_timeout", "grace", "backoff", "max_backoff")
+
 
 class Client(BaseClient):
     """A client of a Trivet cluster. Threads may share it, and it survives a fork.
@@ -65,10 +67,17 @@ class Client(BaseClient):
         return cast(T, run(self._transaction(fn, once, guard, timeout)))
 
     def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+        self,
+        prefix: str,
+        *,
+        after: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        revision: int | None = None,
+        timeout: Duration | None = None,
     ) -> Iterator[Item]:
-        """Iterates over the keys with a prefix, in byte order. Each page reads the current state."""
-        return iter(of_prefix(self, prefix, after, reverse, limit, timeout))
+        """Iterates over the keys with a prefix, in byte order. Each page reads the current state, or that of `revision`."""
+        return iter(of_prefix(self, prefix, after, reverse, limit, revision, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
         """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
@@ -111,7 +120,7 @@ class Client(BaseClient):
         """
         if iscoroutinefunction(handler):
             raise TypeError("the handler must be a plain function: use AsyncClient for a coroutine function")
-        visibility, job_timeout, grace, backoff, max_backoff = map(in_seconds, (visibility, job_timeout, grace, backoff, max_backoff))
+        visibility, job_timeout, grace, backoff, max_backoff = map(in_seconds, (visibility, job_timeout, grace, backoff, max_backoff), _WORK_TIMES)
         work = Worker(self._api, Job, queue, handler, stop, concurrency, max_attempts, visibility, job_timeout, grace, backoff, max_backoff, ordered)
         run(work.run())
 
@@ -146,10 +155,17 @@ class AsyncClient(Calls):
         return cast(T, await self._transaction(fn, once, guard, timeout))
 
     def list(
-        self, prefix: str, *, after: str | None = None, reverse: bool = False, limit: int | None = None, timeout: Duration | None = None
+        self,
+        prefix: str,
+        *,
+        after: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        revision: int | None = None,
+        timeout: Duration | None = None,
     ) -> AsyncIterator[Item]:
         """Like `Client.list`."""
-        return aiter(of_prefix(self, prefix, after, reverse, limit, timeout))
+        return aiter(of_prefix(self, prefix, after, reverse, limit, revision, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
         """Like `Client.query`."""
@@ -185,7 +201,7 @@ class AsyncClient(Calls):
         ordered: bool = False,
     ) -> None:
         """Like `Client.work`, with a task for each handler. Canceling it cancels the handlers at once, and returns their jobs."""
-        visibility, job_timeout, grace, backoff, max_backoff = map(in_seconds, (visibility, job_timeout, grace, backoff, max_backoff))
+        visibility, job_timeout, grace, backoff, max_backoff = map(in_seconds, (visibility, job_timeout, grace, backoff, max_backoff), _WORK_TIMES)
         await Worker(
             self._api, AsyncJob, queue, handler, stop, concurrency, max_attempts, visibility, job_timeout, grace, backoff, max_backoff, ordered
         ).run()

@@ -7,6 +7,7 @@ from time import monotonic
 from typing import Any, ClassVar, Generic, overload
 
 from ._api import Api
+from ._arguments import escape_name
 from ._errors import TrivetError, log
 from ._operation import TXN
 from ._runtime import E, Flag, T, run
@@ -22,7 +23,7 @@ class Source:
     """The queue of a worker's jobs. `ending` is set when the worker stops waiting for their outcomes."""
 
     def __init__(self, api: Api, queue: str, ending: Flag) -> None:
-        self.api, self.queue, self.ending, self.path = api, queue, ending, f"/v1/queues/{escape(queue)}"
+        self.api, self.queue, self.ending, self.path = api, queue, ending, f"/v1/queues/{escape_name('queue', queue)}"
         self._pid = os.getpid()
 
     @property

@@ -14,12 +14,13 @@ from time import monotonic
 from typing import Any, Generic
 
 from ._api import CLOSE_TIME, Api
+from ._arguments import escape_name
 from ._errors import CLOSED, TrivetError, has_code, log
 from ._http import Response
 from ._renewal import keep_alive
 from ._runtime import E, run
 from ._session import idempotency_key
-from ._values import Duration, duration, escape, in_seconds, present
+from ._values import Duration, duration, in_seconds, present
 
 SHORTEST_PART = 4.0
 LONGEST_PART = 300.0  # an idempotency key identifies a place for ten minutes
@@ -33,9 +34,13 @@ class BaseLock(Generic[E]):
         """The fencing token, which is greater than that of every earlier holder."""
         self.lost: E = api.runtime.event()
         """Set when the lock is released, or may be lost."""
-        self._api, self._path, self._released = api, f"/v1/locks/{escape(name)}", False
+        self._api, self._path, self._released = api, f"/v1/locks/{escape_name('lock', name)}", False
         self._expired: Callable[[], bool] = lambda: False
         self._pid = os.getpid()  # a forked child inherits this object, but not the lock or a place in its queue
+
+    def _end(self) -> None:
+        self.lost.set()
+        self._api.process.held.discard(self.lost)
 
     async def _renew(self, timeout: float) -> None:
         await self._api.send("PUT", self._path, None, {"token": self.token}, repeatable=True, urgent=True, timeout=timeout, stop=self.lost.is_set)
@@ -61,7 +66,7 @@ class BaseLock(Generic[E]):
                 was_held = reported
 
         self._released = True
-        self.lost.set()
+        self._end()
         await self._api.runtime.finish(free)
         if first and (noticed or not was_held):
             detail = f"the lock {self.name} was lost, so another process may have held it"
@@ -135,9 +140,9 @@ class Acquisition:
 
     def __init__(self, lock: BaseLock[Any], ttl: Duration, wait: Duration, owner: str | None, timeout: Duration | None) -> None:
         self._lock, self._api, self._owner = lock, lock._api, owner
-        self._ttl, self._timeout, self._end = in_seconds(ttl), self._api.timeout(timeout), monotonic() + in_seconds(wait)
-        if not (self._ttl >= 1 and in_seconds(wait) >= 0):
-            raise ValueError("the TTL must be at least a second, and the wait must not be negative")
+        self._ttl, self._timeout, self._end = in_seconds(ttl, "ttl"), self._api.timeout(timeout), monotonic() + in_seconds(wait, "wait")
+        if not (1 <= self._ttl < math.inf and in_seconds(wait, "wait") >= 0):
+            raise ValueError("ttl must be a finite number of seconds, at least 1, and wait must not be negative")
         self._part = min(max(self._ttl, SHORTEST_PART), LONGEST_PART if len(self._api.config.endpoints) > 1 else BALANCED_PART)
         self._keys: list[str] = []  # of the last two parts, which may have a place
         self._granted: list[int] = []  # tokens that abandoned attempts have returned
@@ -171,7 +176,8 @@ class Acquisition:
                 lock.token = await self._wait()
                 if self._api.closed:
                     raise TrivetError(CLOSED.copy())
-                lock._expired = await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lost, lost.set, lambda _: lost.set())
+                lock._expired = await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lost, lock._end, lambda _: lock._end())
+                self._api.process.held.add(lost)
                 return
             except TrivetError as error:
                 if error.code in ("locked", "guard_failed"):  # the place has ended, or the lock expired before its grant was noticed

@@ -1,10 +1,12 @@
 """The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
 
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from ._api import Parameters
+from ._arguments import check_naturals
 from ._calls import Calls, Reader
 from ._runtime import run
 from ._values import Duration, Item, item_of
@@ -15,6 +17,8 @@ Fetched = tuple[list[Item], str | None]  # a page, and where the next one starts
 
 class Pages:
     def __init__(self, fetch: Callable[[str | None, int], Awaitable[Fetched]], after: str | None, limit: int | None) -> None:
+        limit = None if limit == math.inf else limit
+        check_naturals(limit=limit)
         self._fetch, self._after, self._left = fetch, after, limit
         self._context: Callable[[], AbstractContextManager[None]] = nullcontext
 
@@ -41,12 +45,15 @@ class Pages:
                 yield item
 
 
-def of_prefix(client: Reader, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None) -> Pages:
+def of_prefix(
+    client: Reader, prefix: str, after: str | None, reverse: bool, limit: int | None, revision: int | None, timeout: Duration | None
+) -> Pages:
     if prefix is None:
         raise TypeError('the prefix is None: to list every key, pass ""')
+    check_naturals(revision=revision)
 
     async def fetch(after: str | None, size: int) -> Fetched:
-        query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
+        query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size, "revision": revision}
         check = {"check": client._checking or None}
         page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **await client._begin_page(timeout)))
         items = [item_of(raw) for raw in page["items"]]

@@ -32,7 +32,7 @@ class Schedule:
     """One call of `every`."""
 
     def __init__(self, api: Api, queue: str, period: Duration, stop: Flag | None) -> None:
-        ms = in_seconds(period) * 1000
+        ms = in_seconds(period, "period") * 1000
         if not (1000 <= ms < math.inf and math.isclose(ms, round(ms), rel_tol=1e-12)):
             raise ValueError("the period must be a whole number of milliseconds, and at least a second")
         if not escape(queue) or "/" in queue:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, Concatenate
 
+from ._arguments import patch_fields
 from ._calls import Calls, Reader
 from ._conditions import OMITTED
 from ._json import decoder
@@ -88,7 +89,9 @@ class BaseTx:
     @_guarded
     def patch(self, key: str, patch: Mapping[str, object]) -> None:
         """It must be the only write of its key."""
-        copy = _decode_exactly(self._state.encoder.encode(dict(patch)))  # the function may change it before the commit
+        copy = _decode_exactly(
+            self._state.encoder.encode(patch_fields(patch))
+        )  # the function may change it before the commit
         self._state.write({"op": "patch", **key_field(key), "json": copy}, key)
 
     @_guarded
@@ -147,14 +150,8 @@ class BaseTx:
         self, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None
     ) -> Pages:
         with self._state.guarded():
-            pages = of_prefix(
-                _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit}),
-                prefix,
-                after,
-                reverse,
-                limit,
-                timeout,
-            )
+            reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit})
+            pages = of_prefix(reader, prefix, after, reverse, limit, None, timeout)
         return pages.within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:

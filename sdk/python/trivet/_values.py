@@ -103,16 +103,23 @@ def seconds(ms: int | bytes | None) -> float | None:
     return None if ms is None else int(ms) / 1000
 
 
-def in_seconds(time: Duration) -> float:
+def in_seconds(time: Duration, name: str = "timeout") -> float:
+    """Errors name the caller's argument."""
     if isinstance(time, timedelta):
         return time.total_seconds()
     if not hasattr(time, "__float__"):
-        raise TypeError(f"a duration must be a number of seconds or a timedelta, not the {type(time).__name__} {time!r}")
+        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {time!r}")
+    if math.isnan(time):
+        raise ValueError(f"{name} must be a number of seconds or a timedelta, not NaN")
     return time
 
 
-def duration(time: Duration | None) -> str | None:
-    return None if time is None else f"{math.ceil(in_seconds(time) * 1000)}ms"
+def duration(time: Duration | None, name: str = "ttl") -> str | None:
+    if time is None:
+        return None
+    if math.isinf(length := in_seconds(time, name)):
+        raise ValueError(f"{name} must be a finite number of seconds")
+    return f"{math.ceil(length * 1000)}ms"
 
 
 def operations(ops: Objects) -> list[object]:
@@ -130,11 +137,11 @@ def _with_durations(ops: Objects) -> list[object]:
     return [{name: convert(name, value) for name, value in op.items()} if isinstance(op, Mapping) else op for op in ops]
 
 
-def timestamp(value: object) -> str:
+def timestamp(value: object, name: str = "a time") -> str:
     if not isinstance(value, datetime):
-        raise TypeError(f"a time must be a datetime, not {type(value).__name__}")
+        raise TypeError(f"{name} must be a datetime, not {type(value).__name__}")
     if value.utcoffset() is None:
-        raise ValueError("a datetime needs a time zone")
+        raise ValueError(f"{name} is a datetime that needs a time zone")
     return value.isoformat()
 
 

@@ -4,8 +4,10 @@ from base64 import b64encode
 from datetime import datetime
 from typing import Any
 
+from ._arguments import check_integers
 from ._conditions import OMITTED, given
-from ._values import Duration, duration, present, timestamp
+from ._errors import TrivetError
+from ._values import Duration, duration, in_seconds, present, timestamp
 
 Fields = dict[str, Any]
 
@@ -14,6 +16,13 @@ def key_field(key: str) -> Fields:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a str, not {type(key).__name__}")
     return {"key64": b64encode(key.encode(errors="surrogateescape")).decode()}
+
+
+def _ttl(ttl: Duration | None) -> str | None:
+    # In a transaction, the member would name an operation that the caller has not written.
+    if ttl is not None and in_seconds(ttl, "ttl") <= 0:
+        raise TrivetError({"code": "bad_request", "status": 400, "detail": f"ttl must be positive, not {ttl}"})
+    return duration(ttl)
 
 
 def put_fields(
@@ -28,9 +37,9 @@ def put_fields(
     ):  # an update sends its TTL only if its key is missing, so the member cannot check this
         raise TypeError("ttl_pauses needs a ttl")
     return present(
-        ttl=duration(ttl),
+        ttl=_ttl(ttl),
         ttl_pauses=ttl_pauses or None,
-        expires_at=None if expires_at is None else timestamp(expires_at),
+        expires_at=None if expires_at is None else timestamp(expires_at, "expires_at"),
         keep_lease=keep_ttl or None,
         evictable=evictable or None,
     )
@@ -39,7 +48,8 @@ def put_fields(
 def enqueue_fields(
     delay: Duration | None, run_at: datetime | None, group: str | None, unique: str, replace: bool
 ) -> Fields:
-    fields = present(delay=duration(delay or None), run_at=run_at, group=group, replace=replace or None)
+    start = run_at if run_at is None or isinstance(run_at, str) else timestamp(run_at, "run_at")
+    fields = present(delay=duration(delay or None, "delay"), run_at=start, group=group, replace=replace or None)
     return fields | given(unique=unique)
 
 
@@ -47,8 +57,9 @@ def add_operation(key: str, delta: int, min: int, max: int, ttl: Duration | None
     if delta is None:
         raise TypeError("the delta is None")
     amount = {"delta": delta, **given(min=min, max=max)}
+    check_integers(**amount)
     if field is OMITTED:
-        return {"op": "add", **key_field(key), **amount, **present(ttl=duration(ttl))}
+        return {"op": "add", **key_field(key), **amount, **present(ttl=_ttl(ttl))}
     if not isinstance(field, str):
         raise TypeError(f'field must be a JSON pointer such as "/stock", not {field!r}')
     if ttl is not None:

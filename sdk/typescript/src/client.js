@@ -1,5 +1,6 @@
 /** @import * as t from './types.js' */
 import { Api, apiProperty } from './api.js';
+import { checkPatch, checkTypes, nameSegment, requireExistingKey } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { Config } from './config.js';
 import { milliseconds } from './duration.js';
@@ -106,7 +107,7 @@ export class Trivet {
    */
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
-    return this.#api.operate('PUT', keyPath(key), { op: 'put', subject: key, query: putFields(options), encoded: encodeValue(value), ...forWrite(options, ...putOptions, 'ifRevision') });
+    return this.#api.operate('PUT', keyPath(key), { ...forWrite(options, ...putOptions, 'ifRevision'), op: 'put', subject: key, query: putFields(options), encoded: encodeValue(value) });
   }
 
   /**
@@ -177,6 +178,8 @@ export class Trivet {
    */
   async patch(key, patch, options = {}) {
     const shared = forWrite(options, 'ifRevision');
+    checkPatch(patch);
+    requireExistingKey('patch', options.ifRevision);
     return this.#api.operate('PATCH', keyPath(key), { ...shared, op: 'patch', subject: key, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
   }
 
@@ -186,8 +189,10 @@ export class Trivet {
    * @param {t.ConditionOptions} [options]
    */
   async delete(key, options = {}) {
+    const shared = forWrite(options, 'ifRevision');
+    requireExistingKey('delete', options.ifRevision);
     /** @type {{deleted: number}} */
-    const { deleted } = await this.#api.operate('DELETE', keyPath(key), { op: 'delete', subject: key, ...forWrite(options, 'ifRevision') });
+    const { deleted } = await this.#api.operate('DELETE', keyPath(key), { op: 'delete', subject: key, ...shared });
     return deleted > 0;
   }
 
@@ -203,6 +208,9 @@ export class Trivet {
    */
   async add(key, delta = /** @type {D} */ (1), options = {}) {
     if (delta === null) throw new TypeError('the delta is null');
+    // Before options, undefined is the way to skip the delta. As the last argument, it is an amount that was not found.
+    if (arguments.length === 2 && arguments[1] === undefined) throw new TypeError('the delta is undefined: to add 1, omit it');
+    checkTypes({ delta });
     if ('field' in Object(options)) {
       const shared = forWrite(options, ...addOptions);
       /** @type {t.TxnResult} */
@@ -239,7 +247,7 @@ export class Trivet {
   }
 
   /**
-   * Iterates over the keys with a prefix, in byte order. Each page reads the current state.
+   * Iterates over the keys with a prefix, in byte order. Each page reads the current state, or that of `revision`.
    * @template [T=unknown]
    * @param {string} prefix
    * @param {t.ListOptions} [options]
@@ -250,7 +258,7 @@ export class Trivet {
   }
 
   /**
-   * Creates an index unless it exists, and waits until it is ready.
+   * Creates an index unless it exists, and waits until it is ready. Only an explicit `timeout` ends that wait, with `index_not_ready`.
    * @param {string} name
    * @param {t.IndexSpec} spec
    * @param {t.CallOptions} [options]
@@ -258,12 +266,17 @@ export class Trivet {
   async createIndex(name, spec, options = {}) {
     refuseUnknown('the index', spec, 'prefix', 'prefix64', 'unique', 'strict', 'fields');
     requireValues(spec);
-    const path = `/v1/indexes/${segment(name)}`;
+    const path = `/v1/indexes/${nameSegment('index', name)}`, { timeout, signal } = common(options), deadline = now() + (timeout ?? Infinity);
     /** @type {{state: string, error?: string}} */
-    let index = await this.#api.json('PUT', path, { ...common(options), body: withoutNulls(spec) });
+    let index = await this.#api.json('PUT', path, { timeout, signal, body: withoutNulls(spec) });
     while (index.state === 'building') {
-      await pause(200);
-      index = await this.#api.json('GET', path, common(options));
+      await pause(Math.min(200, deadline - now()), signal);
+      try {
+        index = await this.#api.json('GET', path, { timeout: timeout && deadline - now(), signal });
+      } catch (error) {
+        if (!hasCode(error, 'unavailable') || deadline - now() > 200) throw error;
+        throw new TrivetError({ code: 'index_not_ready', detail: `the index ${name} was still building at the timeout, and its build continues` });
+      }
     }
     if (index.state !== 'ready') throw new TrivetError({ code: 'index_not_ready', detail: `the index ${name} has failed: ${index.error}` });
   }
@@ -337,8 +350,8 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, ...enqueueFields(options) };
-    return this.#api.operate('POST', `/v1/queues/${segment(queue)}/jobs`, { op: 'enqueue', subject: queue, body, ...forWrite(options, ...enqueueOptions) });
+    const shared = forWrite(options, ...enqueueOptions), body = { ...payload, ...enqueueFields(options) };
+    return this.#api.operate('POST', `/v1/queues/${nameSegment('queue', queue)}/jobs`, { ...shared, op: 'enqueue', subject: queue, body });
   }
 
   /**

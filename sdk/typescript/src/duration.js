@@ -41,7 +41,7 @@ function parseDuration(text) {
  * @returns {D extends Duration ? number : undefined}
  */
 export function milliseconds(option, value) {
-  if (value === undefined || value === null || typeof value === 'number') {
+  if (value === undefined || value === null || (typeof value === 'number' && !Number.isNaN(value))) {
     return /** @type {never} */ (value ?? undefined);
   }
   const ms = typeof value === 'string' ? parseDuration(value.trim()) : NaN;

@@ -104,6 +104,7 @@ export function segment(name) {
 /** Returns an option's value as the API expects it. @type {(value: Duration | null | undefined, option?: string) => string | undefined} */
 export function duration(value, option = 'ttl') {
   const ms = milliseconds(option, value);
+  if (ms === Infinity || ms === -Infinity) throw new RangeError(`${option} must be a finite number of milliseconds`);
   return ms === undefined ? undefined : `${Math.ceil(ms)}ms`;
 }
 

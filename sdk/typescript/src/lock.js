@@ -2,7 +2,8 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Lock } from './types.js' */
 import { randomUUID } from 'node:crypto';
-import { duration, parse, segment } from './encoding.js';
+import { nameSegment } from './arguments.js';
+import { duration, parse } from './encoding.js';
 import { abortedError, closedError, hasCode, TrivetError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { nonce } from './sessions.js';
@@ -22,8 +23,8 @@ const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
 /** @type {(api: Api, name: string, options: ApiOptions & {ttl?: number, owner?: string}) => Promise<Lock>} */
 export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, signal }) {
-  if (!(ttl >= 1000 && wait >= 0)) throw new RangeError('the TTL must be at least 1000 ms, and the wait must not be negative');
-  const path = `/v1/locks/${segment(name)}`, end = now() + wait;
+  if (!(ttl >= 1000 && ttl < Infinity && wait >= 0)) throw new RangeError('ttl must be at least 1000 milliseconds and finite, and wait must not be negative');
+  const path = `/v1/locks/${nameSegment('lock', name)}`, end = now() + wait;
   for (;;) {
     const since = now(), claim = new Claim(api, path, { ttl, owner, timeout }), held = new AbortController();
     const lost = (/** @type {unknown} */ cause) => held.abort(lostError(name, cause));

@@ -218,7 +218,7 @@ export class Attempt {
     request.on('response', (response) => {
       this.response = response.on('error', broken);
       member.responded('trivet-stopping' in response.headers);
-      const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
+      const status = response.statusCode ?? 0, ok = (status < 300 || status === 304) && !isForeignPage(call, response);
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);
       if (ok && call.stream) {
@@ -268,6 +268,9 @@ export class Attempt {
     this.#pool.cancel(this.#request);
   }
 }
+
+/** Reports whether another server, such as a login page, has responded in a member's place. @type {(call: Call, response: http.IncomingMessage) => boolean} */
+const isForeignPage = ({ path }, { headers }) => !headers['trivet-node'] && Boolean(headers['content-type']?.startsWith('text/')) && path.startsWith('/v1/');
 
 /** @type {(status: number, text: string) => Problem} */
 function problemOf(status, text) {

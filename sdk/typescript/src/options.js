@@ -1,5 +1,6 @@
 /** @import { ApiOptions } from './api.js' */
 /** @import { ConditionOptions } from './types.js' */
+import { checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
 import { TrivetError } from './errors.js';
@@ -31,6 +32,7 @@ export function withoutNulls(options) {
 export function common(options, ...own) {
   refuseUnknown('the options', options, ...own, 'timeout', 'signal');
   requireValues(options);
+  checkTypes(options);
   const { timeout, signal, guard } = withoutNulls(options);
   return { timeout: milliseconds('timeout', timeout), signal, guard };
 }

@@ -2,19 +2,33 @@
 /** @import { Api } from './api.js' */
 /** @import * as t from './types.js' */
 /** @typedef {(check: string) => void} OnCheck */
+import { nameSegment } from './arguments.js';
 import { milliseconds } from './duration.js';
-import { itemOf, segment } from './encoding.js';
+import { itemOf } from './encoding.js';
 import { common, withoutNulls } from './options.js';
 
 const pageSize = 1000;
+const largestPage = 10_000;
 const values = 'json';
-const queryOptions = ['equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
+const queryOptions = [
+  'equal',
+  'in',
+  'start',
+  'startAfter',
+  'end',
+  'endAt',
+  'prefix',
+  'reverse',
+  'limit',
+  'after',
+  'offset',
+];
 
 /** @type {<T>(api: Api, prefix: string, options: t.ListOptions, onCheck?: OnCheck) => AsyncGenerator<t.Item<T>, void, undefined>} */
 export async function* list(api, prefix, options, onCheck) {
   if (prefix === undefined || prefix === null)
     throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
-  const shared = common(options, 'limit', 'after', 'reverse');
+  const shared = common(options, 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
   for (let { limit = Infinity, after } = withoutNulls(options), after64; limit > 0;) {
     /** @type {t.RequestOptions['query']} */
     const query = {
@@ -22,6 +36,7 @@ export async function* list(api, prefix, options, onCheck) {
       after,
       after64,
       values,
+      revision: options.revision,
       reverse: options.reverse || undefined,
       limit: Math.min(limit, pageSize),
       check: onCheck && true,
@@ -37,11 +52,12 @@ export async function* list(api, prefix, options, onCheck) {
 
 /** @type {<T>(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<t.Page<T>>} */
 export async function queryPage(api, index, query, onCheck) {
-  common(query, ...queryOptions, 'offset', 'count');
+  common(query, ...queryOptions, 'count');
   const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
   const body = { start_after: startAfter, end_at: endAt, check: onCheck && true, ...rest };
+  body.limit &&= Math.min(body.limit, largestPage);
   /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[], check: string}} */
-  const { check, ...page } = await api.operate('POST', `/v1/indexes/${segment(index)}/query`, {
+  const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
     op: 'query',
     subject: index,
     timeout: milliseconds('timeout', timeout),
@@ -57,10 +73,10 @@ export async function queryPage(api, index, query, onCheck) {
 /** @type {<T>(fetchPage: (query: t.Query) => Promise<t.Page<T>>, query: t.Query) => AsyncGenerator<t.Item<T>, void, undefined>} */
 export async function* matches(fetchPage, query) {
   common(query, ...queryOptions);
-  for (let { limit = Infinity, after } = withoutNulls(query); limit > 0;) {
-    const { items, next } = await fetchPage({ ...query, after, limit: Math.min(limit, pageSize) });
+  for (let { limit = Infinity, after, offset } = withoutNulls(query); limit > 0;) {
+    const { items, next } = await fetchPage({ ...query, after, offset, limit: Math.min(limit, pageSize) });
     yield* items;
     if (!next) return;
-    [limit, after] = [limit - items.length, next];
+    [limit, after, offset] = [limit - items.length, next, undefined];
   }
 }

@@ -1,6 +1,7 @@
 /** @import { OnCheck } from './pages.js' */
 /** @import { TxState } from './tx-state.js' */
 /** @import * as t from './types.js' */
+import { checkPatch, checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
 import { parse, stringify } from './encoding.js';
@@ -26,6 +27,7 @@ export function txOf(state) {
     state.guarded(() => {
       refuseUnknown('the options', options, ...known);
       requireValues(options);
+      checkTypes(options);
       state.write(build());
     });
 
@@ -66,7 +68,10 @@ export function txOf(state) {
       write(options, putOptions, () => ({ op: 'put', key, value64: state.encode(value, key), ...putFields(options) })),
     // The patch is copied, because the function may change it before the commit.
     patch: (key, patch, options = {}) =>
-      write(options, [], () => ({ op: 'patch', key, json: parse(stringify(patch)) })),
+      write(options, [], () => {
+        checkPatch(patch);
+        return { op: 'patch', key, json: parse(stringify(patch)) };
+      }),
     delete: (key, options = {}) => write(options, [], () => ({ op: 'delete', key })),
     add: (key, ...given) => {
       const [delta, options = {}] = given.length > 0 ? given : [1];

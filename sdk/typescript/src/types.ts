@@ -141,7 +141,7 @@ export interface TxAddOptions {
   /** A JSON pointer, such as `'/stock'`, to the field of an existing document that holds the counter. */
   field?: string;
 }
-export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
+export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number; revision?: number }
 export type JobName = { id: string; unique?: never } | { unique: string; id?: never };
 export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}
 export interface TxEnqueueOptions {
@@ -201,8 +201,9 @@ export interface Query extends CallOptions {
   limit?: number;
   /** The `next` of the previous page. */
   after?: string;
+  offset?: number;
 }
-export interface PageQuery extends Query { offset?: number; count?: boolean }
+export interface PageQuery extends Query { count?: boolean }
 export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number }
 
 // Transactions and problems are the API's JSON. A condition or a bound of a write must have a value. Any other field

@@ -2,6 +2,7 @@
 /** @import { Job, Op, Payload, Tx, Txn, TxnResult, WorkOptions } from './types.js' */
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { inspect } from 'node:util';
+import { checkTypes, nameSegment } from './arguments.js';
 import { milliseconds } from './duration.js';
 import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
@@ -53,6 +54,7 @@ export class Worker {
   }) {
     if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
     if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= 10_000)) throw new RangeError('the concurrency must be between 1 and 10,000');
+    checkTypes({ maxAttempts });
     visibility = milliseconds('visibility', visibility);
     jobTimeout = milliseconds('jobTimeout', jobTimeout);
     grace = milliseconds('grace', grace);
@@ -64,7 +66,7 @@ export class Worker {
     this.api = api;
     this.queue = queue;
     this.handler = handler;
-    this.path = `/v1/queues/${segment(queue)}`;
+    this.path = `/v1/queues/${nameSegment('queue', queue)}`;
     this.options = { signal, concurrency: ordered ? 1 : concurrency, maxAttempts, visibility, jobTimeout, grace, backoff, maxBackoff, ordered, onError };
   }
 
@@ -136,7 +138,7 @@ export class Worker {
   }
 
   /** @type {(delivery: Delivery, how: object) => Promise<unknown>} */
-  #release({ id, receipt }, how) {
+  async #release({ id, receipt }, how) {
     const signal = this.#ending.signal.aborted ? undefined : this.#ending.signal;
     return this.api.operate('POST', `${this.path}/jobs/${segment(id)}/nack`, { op: 'nack', subject: this.queue, id, body: { receipt, ...how }, signal, timeout: signal ? Infinity : exitTime });
   }

@@ -1,16 +1,28 @@
 // The fields of the writes that both a client and a transaction offer, so that their options mean the same in both.
 /** @import * as t from './types.js' */
+import { checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
+import { milliseconds } from './duration.js';
 import { duration } from './encoding.js';
+import { TrivetError } from './errors.js';
 import { refuseUnknown } from './options.js';
 
 export const putOptions = ['ttl', 'ttlPauses', 'expiresAt', 'keepTtl', 'evictable'];
 export const addOptions = ['min', 'max', 'ttl', 'field'];
 export const enqueueOptions = ['delay', 'runAt', 'group', 'unique', 'replace'];
 
+/** Returns a TTL as the API expects it. @param {{ttl?: t.Duration}} options */
+function ttlOf({ ttl }) {
+  // In a transaction, the member would name an operation that the caller has not written.
+  if ((milliseconds('ttl', ttl) ?? 1) <= 0) {
+    throw new TrivetError({ code: 'bad_request', status: 400, detail: `ttl must be positive, not ${ttl}` });
+  }
+  return duration(ttl);
+}
+
 /** @param {t.TxPutOptions} options */
 export const putFields = (options) => ({
-  ttl: duration(options.ttl),
+  ttl: ttlOf(options),
   ttl_pauses: options.ttlPauses || undefined,
   expires_at: options.expiresAt?.toISOString(),
   keep_lease: options.keepTtl || undefined,
@@ -19,7 +31,7 @@ export const putFields = (options) => ({
 
 /** @param {t.TxEnqueueOptions} options */
 export const enqueueFields = (options) => ({
-  delay: duration(options.delay || undefined, 'delay'),
+  delay: duration(options.delay === 0 ? undefined : options.delay, 'delay'),
   run_at: options.runAt?.toISOString(),
   group: options.group ?? undefined,
   unique: options.unique,
@@ -29,8 +41,9 @@ export const enqueueFields = (options) => ({
 /** @type {(key: string, delta: t.Integer, options: t.TxAddOptions) => t.Op} */
 export function addOperation(key, delta, options) {
   const { field, min, max } = options;
-  const ttl = duration(options.ttl);
+  const ttl = ttlOf(options);
   if (delta === undefined || delta === null) throw new TypeError(`the delta is ${delta}`);
+  checkTypes({ delta });
   if (!('field' in options)) return { op: 'add', key, delta, min, max, ttl };
   if (typeof field !== 'string') throw new TypeError(`field must be a JSON pointer such as '/stock', not ${field}`);
   if (ttl) throw new TypeError('an add to a field takes no ttl, because the document keeps its own');
