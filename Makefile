@@ -194,7 +194,7 @@ compat: ## check that the previous release's documented programs still work, and
 	tools/scripts/compat/run $(ARGS)
 
 .PHONY: sdk-check
-sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests stored packages scenarios")
+sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint conformance tests stored packages scenarios")
 	GO=$(GO) STATICCHECK=$(STATICCHECK) tools/scripts/sdk-check $(ARGS)
 
 .PHONY: ui-check

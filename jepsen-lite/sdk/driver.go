@@ -105,20 +105,27 @@ type Driver struct {
 // a random one, so that a test can inject a fault into the member in use.
 const ShuffleEndpoints = "DRIVER_SHUFFLES_ENDPOINTS=1"
 
-// Start runs a driver of the checkout at root, with the Python that tools/scripts/sdk-tools has installed.
-// env has its only TRIVET_ variables.
-func Start(root string, language Language, env []string, log io.Writer) (*Driver, error) {
+// Script returns the command for a script among a client's tests in the checkout at root. The name has no extension.
+// Python is the one that tools/scripts/sdk-tools has installed. env has the script's only TRIVET_ variables.
+func Script(root string, language Language, name string, env []string) *exec.Cmd {
 	dir := filepath.Join(root, "sdk", string(language))
-	cmd := exec.Command("node", filepath.Join(dir, "test", "driver.js"))
+	cmd := exec.Command("node", filepath.Join(dir, "test", name+".js"))
 	if language == Python {
-		cmd = exec.Command(filepath.Join(root, "bin", "sdk", "python", "bin", "python"), "-B", filepath.Join(dir, "tests", "driver.py"))
+		cmd = exec.Command(filepath.Join(root, "bin", "sdk", "python", "bin", "python"), "-B", filepath.Join(dir, "tests", name+".py"))
 	}
 	for _, variable := range os.Environ() {
 		if !strings.HasPrefix(variable, "TRIVET_") {
 			cmd.Env = append(cmd.Env, variable)
 		}
 	}
-	cmd.Env, cmd.Stderr = append(append(cmd.Env, "PYTHONPATH="+dir), env...), log
+	cmd.Env = append(append(cmd.Env, "PYTHONPATH="+dir), env...)
+	return cmd
+}
+
+// Start runs a client's driver, with the arguments of [Script].
+func Start(root string, language Language, env []string, log io.Writer) (*Driver, error) {
+	cmd := Script(root, language, "driver", env)
+	cmd.Stderr = log
 	input, err1 := cmd.StdinPipe()
 	output, err2 := cmd.StdoutPipe()
 	if err := errors.Join(err1, err2); err != nil {

@@ -140,11 +140,6 @@ class BookingTest(unittest.TestCase):
         method = functools.wraps(lambda self, step, old: 0)(lambda self, old: 1)
         self.assertEqual(self.client.update("decorated", MethodType(traced(method), self)), 1)
 
-    def test_an_enqueue_replaces_the_job_with_its_key(self) -> None:
-        for value in (1, 2):
-            self.client.enqueue("replaced", value, unique="a", replace=True)
-        self.assertEqual([job["value"] for job in self.jobs("replaced", "ready")], ["2"])
-
     def test_a_key_stays_evictable_through_updates_and_a_watch_reports_its_eviction(self) -> None:
         client, keys = self.client, ["cache/a", "cache/b"]
         for key in keys:

@@ -13,13 +13,13 @@ import time
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import datetime
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from examples import signup
-from trivet import Client, Deleted, PermanentError, TrivetError
+from trivet import Client, TrivetError
 from trivet._http import Response
 
 client = Client(timeout=60)
@@ -60,18 +60,9 @@ class ClientTest(unittest.TestCase):
     def drain(self):
         until(lambda: not any(map(self.status().get, ("ready", "in_flight", "delayed", "blocked"))))
 
-    def test_keeps_any_key_and_value_intact(self):
-        keys = [".", "..", "a/../b", "a//b/", "a?b#c&d=e", "%2F +", "é\n😀", "binary\udcff", "x"]
-        values = [None, False, 0, "", 'a\u2028"\\', {"n": 2**64 + 1}, b"\xff\0", b"plain", b""]
-        for key, value in zip(keys, values, strict=True):
-            client.put(key, value)
-            item = client.get(key)
-            self.assertEqual((item.key, item.value), (key, value))
-            self.assertIn(key, [item.key for item in client.list(key)])
-            self.assertTrue(client.delete(key))
-            self.assertEqual((client.get(key), client.get_bytes(key), client.delete(key)), (None, None, False))
-        client.put(self.name, b"1.50 ")
-        self.assertEqual(client.get_bytes(self.name), b"1.50 ")
+    def test_keeps_a_key_that_is_not_utf8_intact(self):
+        client.put(key := f"{self.name}\udcff", 1)
+        self.assertEqual([item.key for item in (client.get(key), *client.list(key))], [key, key])
 
     def test_refuses_what_it_cannot_store(self):
         for value in (math.nan, {1, 2}, datetime(2030, 1, 1)):
@@ -86,29 +77,6 @@ class ClientTest(unittest.TestCase):
             pass
 
         self.assertRaises(TypeError, client.work, "q", coroutine)  # its jobs would be acknowledged without running
-
-    def test_applies_conditions_patches_counters_and_transactions(self):
-        key = self.name
-        revision = client.put(key, {"a": 1, "b": 2}, if_revision=0, ttl=3600).revision
-        with self.fails("precondition_failed"):
-            client.put(key, 1, if_revision=0)
-        client.patch(key, {"b": None, "c": 3}, if_revision=revision)
-        with self.fails("precondition_failed"):
-            client.delete(key, if_revision=revision)
-        self.assertEqual(client.touch(key).value, {"a": 1, "c": 3})
-        for result in (client.get(key), client.touch(key), client.add(f"{key}/rate", ttl=3600)):
-            self.assertTrue(3000 < result.remaining < 3700, result)
-        self.assertIsNone(client.touch(f"{key}/missing"))
-        self.assertEqual(client.add(f"{key}/n", 2**62 + 1).value, 2**62 + 1)
-        with self.fails("out_of_bounds"):
-            client.add(f"{key}/n", max=5)
-        result = client.txn(
-            if_=[{"key": key, "target": "field", "field": "/a", "op": ">", "json": 1}],
-            else_=[{"op": "patch", "key": key, "add": [{"field": "/a", "delta": 2}]}],
-        )
-        self.assertEqual((result.succeeded, result.results[0]["sums"]), (False, [3]))
-        client.put(key, 1, expires_at=datetime(2020, 1, 1, tzinfo=timezone.utc))
-        self.assertIsNone(client.get(key))
 
     def test_completes_concurrent_writes_whose_responses_exceed_the_space_of_a_session(self):
         ops = [{"op": "add", "key": self.name, "delta": 1}, {"op": "get", "key": f"{self.name}/large"}]
@@ -142,45 +110,11 @@ class ClientTest(unittest.TestCase):
             self.drain()
         self.assertEqual(values, [Decimal(digits)] * 4)
 
-    def test_iterates_over_the_pages_of_lists_and_queries(self):
-        prefix = f"{self.name}/"
-        keys = [f"{prefix}+{n:04}" for n in range(1100)]
-        for i in range(0, len(keys), 100):
-            client.txn(then=[{"op": "put", "key": keys[n], "json": {"n": n}} for n in range(i, i + 100)])
-        client.create_index(self.name, prefix=prefix, fields=[{"field": "/n", "type": "decimal"}])
-        self.assertEqual([item.key for item in client.list(prefix)], keys)
-        self.assertEqual([item.key for item in client.list(prefix, reverse=True, limit=1001)], keys[::-1][:1001])
-        self.assertEqual([item.key for item in client.query(self.name, start=5, limit=1050)], keys[5:1055])
-        self.assertEqual([item.key for item in client.query(self.name, start_after=5, end_at=7)], keys[6:8])
-        self.assertEqual(client.query_page(self.name, end=7, count=True, limit=0).count, 7)
-
-    def test_watches_from_a_snapshot_or_a_revision(self):
-        prefix, text = f"{self.name}/", "\u2028é" * 100_000
-        revision = client.put(f"{prefix}a", 1).revision
-        with client.watch(prefix=prefix) as watch:
-            self.assertEqual([item.value for item in next(watch).items], [1])
-            client.txn(then=[{"op": "put", "key": f"{prefix}b", "json": text}, {"op": "delete", "key": f"{prefix}a"}])
-            change = next(watch)
-            self.assertEqual((change.events[0].value, change.events[1]), (text, Deleted(f"{prefix}a", "delete")))
+    def test_another_thread_can_close_a_watch(self):
+        with client.watch(prefix=self.name) as watch:
+            next(watch)
             threading.Timer(0.1, watch.close).start()
             self.assertEqual(list(watch), [])
-        with client.watch(prefix=prefix, after=revision) as watch:
-            self.assertEqual(next(watch), change)
-        with self.fails("future_revision"):
-            next(client.watch(prefix=prefix, after=2**52))
-
-    def test_passes_a_lock_on_and_guards_writes_with_it(self):
-        name = f"{self.name}/a,b=c"
-        with ThreadPoolExecutor() as threads:
-            with client.lock(name, ttl=600) as first:
-                with self.fails("locked"):
-                    client.lock(name)
-                waiter = threads.submit(client.lock, name, ttl=600, wait=math.inf)
-                until(lambda: client.request("GET", f"/v1/locks/{name}")["waiting"] == 1)
-                client.put(name, 1, guard=first)
-            with waiter.result() as second, self.fails("guard_failed"):
-                self.assertTrue(second.token > first.token and first.lost.is_set() and not second.lost.is_set())
-                client.put(name, 2, guard=first)
 
     def test_holds_a_group_for_a_running_handler_after_the_next_job_was_lost_before_its_start(self):
         ids, events, stop = ["last", "lost", "first"], [], threading.Event()
@@ -222,58 +156,14 @@ class ClientTest(unittest.TestCase):
             self.drain()
         self.assertEqual(self.status()["dead"], 1)
 
-    def test_retries_jobs_makes_dead_letters_and_ignores_what_a_handler_returns(self):
-        runs = []
-
+    def test_records_an_error_that_is_not_valid_unicode(self):
         def handle(job):
-            runs.append(job.value)
-            if job.value == "permanent":
-                raise PermanentError("no")
-            if job.value == "slow":
-                job.canceled.wait()
-            if job.value != "returns" and (job.value != "flaky" or job.attempt == 1):
-                raise RuntimeError("half a pair: \ud83d")
-            return {"message_id": 1}
+            raise RuntimeError("half a pair: \ud83d")
 
-        for value in ("returns", "flaky", "fails", "permanent", "slow"):
-            client.enqueue(self.name, value)
-        with self.worker(handle, concurrency=3, max_attempts=2, backoff=0.001, job_timeout=0.5):
+        client.enqueue(self.name, 1)
+        with self.worker(handle, max_attempts=1):
             self.drain()
-        self.assertEqual(sorted(runs), ["fails", "fails", "flaky", "flaky", "permanent", "returns", "slow", "slow"])
-        self.assertEqual(self.status()["dead"], 3)
-        self.assertIn(b"timed out", list(client.list(f"queues/{self.name}/error/"))[-1].value)
-
-    def test_holds_a_group_but_not_the_worker_until_a_handler_that_ignores_its_cancellation_returns(self):
-        events = []
-
-        def handle(job):
-            until(lambda: job.value != "hangs" or "other" in events)
-            events.append(job.value)
-            job.done()
-
-        for value, group in (("hangs", "a"), ("next", "a"), ("other", "b")):
-            client.enqueue(self.name, value, group=group)
-        with self.worker(handle, job_timeout=0.001):
-            self.drain()
-        self.assertEqual(events, ["other", "hangs", "next"])
-
-    def test_returns_the_attempt_of_a_job_that_a_shutdown_interrupts(self):
-        attempts, started = [], threading.Semaphore(0)
-
-        def handle(job):
-            attempts.append((job.attempt, job.value))
-            started.release()
-            job.canceled.wait()
-            raise RuntimeError("canceled")
-
-        client.enqueue(self.name, b"\xff")
-        for _ in range(2):
-            with self.worker(handle, grace=0):
-                self.assertTrue(started.acquire(timeout=90))
-        self.assertEqual(attempts, [(1, b"\xff")] * 2)
-
-    def test_merges_unique_jobs(self):
-        self.assertEqual(client.enqueue(self.name, 1, unique="key"), client.enqueue(self.name, 2, unique="key"))
+        self.assertIn(b"half a pair", next(client.list(f"queues/{self.name}/error/")).value)
 
     def test_runs_one_suspect_at_a_time(self):
         events = []

@@ -195,17 +195,6 @@ class ConditionsTest(unittest.TestCase):
         self.assertRaisesRegex(TrivetError, "^bad_request", self.client.txn, then=[delete])
         self.assertEqual(self.client.txn(then=[{**delete, "end": "", "all": True}]).results[0]["deleted"], 1)
 
-    def test_a_new_index_is_strict_unless_strict_is_false_and_a_declaration_without_it_matches_either(self) -> None:
-        for options in ({}, {"strict": None}, {"strict": False}):
-            name, fields = str(uuid.uuid4()), [{"field": "/n", "type": "decimal"}]
-            self.client.create_index(name, prefix=f"{name}/", fields=fields, **options)
-            self.client.create_index(name, prefix=f"{name}/", fields=fields)
-            if options.get("strict") is False:
-                self.client.put(f"{name}/a", {"n": "text"})
-            else:
-                self.assertRaisesRegex(TrivetError, "^not_indexable", self.client.put, f"{name}/a", {"n": "text"})
-            self.client.request("DELETE", f"/v1/indexes/{name}")
-
     def test_a_near_miss_of_a_variable_is_refused_only_if_the_client_would_use_the_default_endpoints(self) -> None:
         def configure(environment: dict[str, str], endpoints: str | None = None) -> None:
             Config(endpoints, None, None, None, None, None, None, 10, environment)
@@ -228,7 +217,3 @@ class ConditionsTest(unittest.TestCase):
         # Kubernetes sets most of these for services named trivet, trivet-ca and trivet-client.
         for name in ("PORT", "SERVICE_HOST", "PORT_7071_TCP", "CA_PORT", "CLIENT_PORT", "TOKENS", "CLIENT_CA", "ID"):
             configure({f"TRIVET_{name}": url})
-
-    def test_a_duration_that_is_a_string_is_refused_with_its_unit(self) -> None:
-        for name in ("ttl", "timeout"):
-            self.assertRaisesRegex(TypeError, "number of seconds", self.client.put, self.key, 2, **{name: "60"})

@@ -56,15 +56,6 @@ class JobTest(OutcomeTest):
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.Event().wait()
 
-    def test_is_released_with_its_attempt_if_its_handler_returns_because_of_a_shutdown(self) -> None:
-        for handler in (self.wait, self.swallow):
-            self.assertEqual(self.next_attempt(handler, grace=0, max_attempts=1), 1)
-
-    def test_uses_an_attempt_if_its_handler_returns_because_of_its_timeout(self) -> None:
-        for handler in (self.wait, self.swallow):
-            self.assertEqual(self.next_attempt(handler, job_timeout=0.001), 2)
-            self.assertEqual(self.next_attempt(handler, job_timeout=0.001, max_attempts=1), "dead")
-
     def test_uses_an_attempt_if_its_own_process_delays_its_renewal_but_not_in_an_outage(self) -> None:
         async def extend(_: Job, timeout: float) -> None:
             nonlocal skipped
@@ -104,17 +95,6 @@ class JobTest(OutcomeTest):
         ):
             self.assertEqual(self.next_attempt(self.swallow, ordered=True, visibility=visibility, max_attempts=1), 1)
 
-    def test_is_acknowledged_after_its_cancellation_by_done(self) -> None:
-        async def finish(job: AsyncJob) -> None:
-            await self.swallow(job)
-            await job.done()
-
-        for handler in (finish, lambda job: (job.canceled.wait(), job.done())):
-            self.assertIsNone(self.next_attempt(handler, grace=0))
-
-    def test_is_acknowledged_if_its_handler_returns_within_the_grace_period(self) -> None:
-        self.assertIsNone(self.next_attempt(lambda _: self.client.get("k"), grace=600))
-
     def test_is_not_acknowledged_without_the_operations_of_a_done_that_is_still_running(self) -> None:
         tasks = []
 
@@ -153,11 +133,6 @@ class RequestTest(OutcomeTest):
 class LockTest(OutcomeTest):
     def revoke(self, lock: Lock | AsyncLock) -> None:
         self.client.request("DELETE", f"/v1/locks/{lock.name}", query={"token": lock.token})
-
-    def test_reports_a_loss_that_no_renewal_has_noticed_and_only_once(self) -> None:
-        with self.client.lock(self.name, ttl=TTL) as lock:
-            self.revoke(lock)
-            self.assertRaisesRegex(TrivetError, "^lock_lost", lock.release)
 
     def test_fails_its_block_if_it_was_lost_but_does_not_hide_the_error_of_the_block(self) -> None:
         def blocking(block: Callable[[Any], object]) -> None:

@@ -97,16 +97,6 @@ test('a tx that is misused fails', async () => {
   assert.throws(() => kept.ops.push({ op: 'delete', key }), TypeError);
 });
 
-test('an enqueue replaces the job with its key', async () => {
-  const queue = randomUUID();
-  await trivet.enqueue(queue, 1, { unique: 'a' });
-  assert.equal((await trivet.enqueue(queue, 2, { unique: 'a', replace: true })).replaced, true);
-  assert.deepEqual(
-    (await trivet.request('GET', `/v1/queues/${queue}/jobs?state=ready`)).jobs.map(({ value }) => value),
-    ['2'],
-  );
-});
-
 test('a key stays evictable through updates, and a watch reports its eviction', async () => {
   const keys = ['cache/a', 'cache/b'];
   await Promise.all(keys.map((key) => trivet.put(key, 1, { evictable: true })));

@@ -11,7 +11,7 @@ import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { Config } from '../src/config.js';
-import { PermanentError, Trivet, TrivetError } from '../src/index.js';
+import { Trivet, TrivetError } from '../src/index.js';
 import { Worker } from '../src/worker.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
@@ -38,23 +38,8 @@ function work(t, queue, handler, options) {
 const status = (queue) => trivet.request('GET', `/v1/queues/${queue}`);
 const drained = (queue) => until(async () => { const s = await status(queue); return s.ready + s.in_flight + s.delayed + (s.blocked ?? 0) === 0; });
 const response = (document) => ({ body: Buffer.from(JSON.stringify(document)) });
-const aborted = (signal) => signal.aborted || once(signal, 'abort');
 
 describe('the client', { concurrency: true, timeout: 120_000 }, () => {
-  test('keeps any key and value intact', async () => {
-    const values = [null, false, 0, '', 'a\u2028"\\', { n: 2n ** 64n, m: [-(2n ** 53n) - 1n, 2 ** 53 - 1, 0.12345678901234568], s: '12345678901234567890' },
-      ['\\"'.repeat(200_000), 2n ** 60n], Buffer.from([0xff, 0]), Buffer.from('plain'), Buffer.alloc(0)];
-    for (const [i, key] of ['.', '..', 'a/../b', 'a//b/', 'a?b#c&d=e', '%2F +', 'é\n😀', 'x', 'y', 'z'].entries()) {
-      await trivet.put(key, values[i]);
-      const item = await trivet.get(key);
-      assert.deepEqual([item.key, item.value], [key, values[i]]);
-      assert.equal(await trivet.delete(key), true);
-      assert.deepEqual([await trivet.get(key), await trivet.getBytes(key), await trivet.delete(key)], [undefined, undefined, false]);
-    }
-    await trivet.put('exact', Buffer.from('1.50 '));
-    assert.equal(String(await trivet.getBytes('exact')), '1.50 ');
-  });
-
   test('refuses what it cannot store', async () => {
     for (const value of [undefined, NaN, { a: Infinity }, () => {}]) await assert.rejects(trivet.put('refused', value), TypeError);
     await assert.rejects(trivet.get(undefined), TypeError);
@@ -62,26 +47,6 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(trivet.put('refused', Buffer.alloc(2 ** 20 + 1)), { code: 'too_large' });
     await assert.rejects(trivet.work('q', () => {}, { concurrency: 0 }), RangeError);
     assert.equal(await trivet.get('refused'), undefined);
-  });
-
-  test('applies conditions, patches, counters and transactions', async () => {
-    const key = randomUUID(), { revision } = await trivet.put(key, { a: 1, b: 2 }, { ifRevision: 0, ttl: 3_600_000 });
-    await assert.rejects(trivet.put(key, 1, { ifRevision: 0 }), { code: 'precondition_failed', outcome: 'not_applied' });
-    await trivet.patch(key, { b: null, c: 3 }, { ifRevision: revision });
-    await assert.rejects(trivet.delete(key, { ifRevision: revision }), { code: 'precondition_failed' });
-    assert.deepEqual((await trivet.touch(key)).value, { a: 1, c: 3 });
-    for (const { remaining } of [await trivet.get(key), await trivet.touch(key), await trivet.add(`${key}/rate`, 1, { ttl: 3_600_000 })]) {
-      assert.ok(remaining > 3_000_000 && remaining < 3_700_000, String(remaining));
-    }
-    assert.equal(await trivet.touch(`${key}/missing`), undefined);
-    assert.equal((await trivet.add(`${key}/n`, 2n ** 62n + 1n)).value, 2n ** 62n + 1n);
-    await assert.rejects(trivet.add(`${key}/n`, 1, { max: 5 }), (error) => error.code === 'out_of_bounds' && error.problem.value === 2n ** 62n + 1n);
-    const { succeeded, results } = await trivet.txn({
-      if: [{ key, target: 'field', field: '/a', op: '>', json: 1 }], else: [{ op: 'patch', key, add: [{ field: '/a', delta: 2 }] }],
-    });
-    assert.deepEqual([succeeded, results[0].sums], [false, [3]]);
-    await trivet.put(key, 1, { expiresAt: new Date(1000) });
-    assert.equal(await trivet.get(key), undefined);
   });
 
   test("completes concurrent writes whose responses exceed a session's space", async (t) => {
@@ -104,52 +69,12 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(other.request('DELETE', '/v1/things/1', { repeatable: true }), { code: 'not_found', outcome: 'unknown' });
   });
 
-  test('iterates over the pages of lists and queries', async () => {
-    const name = randomUUID(), keys = Array.from({ length: 1100 }, (_, n) => `${name}/+${String(n).padStart(4, '0')}`);
-    for (let i = 0; i < keys.length; i += 100) await trivet.txn({ then: keys.slice(i, i + 100).map((key, j) => ({ op: 'put', key, json: { n: i + j } })) });
-    await trivet.createIndex(name, { prefix: `${name}/`, fields: [{ field: '/n', type: 'decimal' }] });
-    assert.deepEqual(await collect(trivet.list(`${name}/`)), keys);
-    assert.deepEqual(await collect(trivet.list(`${name}/`, { reverse: true, limit: 1001 })), keys.toReversed().slice(0, 1001));
-    assert.deepEqual(await collect(trivet.query(name, { start: 5, limit: 1050 })), keys.slice(5, 1055));
-    assert.deepEqual(await collect(trivet.query(name, { startAfter: 5, endAt: 7 })), keys.slice(6, 8));
-    await assert.rejects(trivet.put(keys[0], 1, { tll: 5 }), /unknown field tll/);
-    assert.equal((await trivet.queryPage(name, { end: 7, count: true, limit: 0 })).count, 7);
-  });
-
-  test('watches from a snapshot or a revision', async () => {
-    const prefix = `${randomUUID()}/`, stop = new AbortController();
-    const { revision } = await trivet.put(`${prefix}a`, 1), watch = trivet.watch({ prefix, signal: stop.signal });
-    assert.deepEqual((await watch.next()).value.items.map((item) => item.value), [1]);
-    const text = '\u2028é'.repeat(100_000);
-    await trivet.txn({ then: [{ op: 'put', key: `${prefix}b`, json: text }, { op: 'delete', key: `${prefix}a` }] });
-    const { value: change } = await watch.next();
-    assert.deepEqual(change.events.map((event) => [event.type, event.value]), [['put', text], ['delete', undefined]]);
-    for await (const update of trivet.watch({ prefix, after: revision })) {
-      assert.deepEqual(update, change);
-      break;
-    }
+  test('ends a watch when its signal is aborted', async () => {
+    const stop = new AbortController(), watch = trivet.watch({ prefix: randomUUID(), signal: stop.signal });
+    await watch.next();
     const end = watch.next();
     stop.abort();
     assert.equal((await end).done, true);
-    await assert.rejects(trivet.watch({ prefix, after: 2 ** 52 }).next(), { code: 'future_revision' });
-  });
-
-  test('passes a lock on, and guards writes with it', async () => {
-    const name = `${randomUUID()}/a,b=c`, first = await trivet.lock(name, { ttl: 600_000 });
-    const waiting = async (n) => (await trivet.request('GET', `/v1/locks/${encodeURIComponent(name)}`)).waiting === n;
-    await assert.rejects(trivet.lock(name), { code: 'locked' });
-    const giveUp = new AbortController(), abandoned = trivet.lock(name, { ttl: 600_000, wait: Infinity, signal: giveUp.signal });
-    await until(() => waiting(1));
-    giveUp.abort();
-    await assert.rejects(abandoned, { code: 'aborted' });
-    await until(() => waiting(0));
-    const second = trivet.lock(name, { ttl: 600_000, wait: Infinity });
-    await until(() => waiting(1));
-    await trivet.put(name, 1, { guard: first });
-    await first.release();
-    assert.ok((await second).token > first.token && first.signal.aborted);
-    await assert.rejects(trivet.put(name, 2, { guard: first }), { code: 'guard_failed' });
-    await (await second).release();
   });
 
   test('holds a group for a running handler after the next job was lost before its start', async () => {
@@ -173,20 +98,12 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(events.filter((event) => event !== 'renewed'), ['first', 'last']);
   });
 
-  test('retries jobs, makes dead letters, and ignores what a handler returns', async (t) => {
-    const queue = randomUUID(), runs = [];
-    for (const value of ['returns', 'flaky', 'fails', 'permanent', 'slow']) await trivet.enqueue(queue, value);
-    work(t, queue, async (job) => {
-      runs.push(job.value);
-      if (job.value === 'permanent') throw new PermanentError('no');
-      if (job.value === 'slow') await aborted(job.signal);
-      if (job.value !== 'returns' && (job.value !== 'flaky' || job.attempt === 1)) throw new Error('half a pair: \ud83d');
-      return { messageId: 1 };
-    }, { concurrency: 3, maxAttempts: 2, backoff: 1, jobTimeout: 200 });
+  test('records an error that is not valid Unicode', async (t) => {
+    const queue = randomUUID();
+    await trivet.enqueue(queue, 1);
+    work(t, queue, () => { throw new Error('half a pair: \ud83d'); }, { maxAttempts: 1 });
     await drained(queue);
-    assert.deepEqual(runs.sort(), ['fails', 'fails', 'flaky', 'flaky', 'permanent', 'returns', 'slow', 'slow']);
-    const errors = (await collect(trivet.list(`queues/${queue}/error/`), 'value')).map(String);
-    assert.deepEqual([(await status(queue)).dead, errors.filter((text) => text.includes('timed out')).length], [3, 1]);
+    assert.match(String(await collect(trivet.list(`queues/${queue}/error/`), 'value')), /half a pair/);
   });
 
   test('commits operations that a handler did not await', async (t) => {
@@ -195,38 +112,6 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     work(t, queue, (job) => { void job.done([{ op: 'add', key: queue, delta: 1 }, { op: 'put', key: `${queue}/large`, json: 'x'.repeat(200_000) }]); });
     await drained(queue);
     assert.equal((await trivet.get(queue)).value, 20);
-  });
-
-  test('holds a group, but not the worker, until a handler that ignores its signal returns', async (t) => {
-    const queue = randomUUID(), events = [];
-    for (const [value, group] of [['hangs', 'a'], ['next', 'a'], ['other', 'b']]) await trivet.enqueue(queue, value, { group });
-    work(t, queue, async ({ value, done }) => {
-      if (value === 'hangs') await until(() => events.includes('other'));
-      events.push(value);
-      await done();
-    }, { jobTimeout: 1 });
-    await drained(queue);
-    assert.deepEqual(events, ['other', 'hangs', 'next']);
-  });
-
-  test('returns the attempt of a job that a shutdown interrupts', async (t) => {
-    const queue = randomUUID(), attempts = [];
-    await trivet.enqueue(queue, Buffer.from([0xff]));
-    for (const round of [1, 2]) {
-      const stop = work(t, queue, async (job) => {
-        attempts.push([job.attempt, job.value]);
-        await aborted(job.signal);
-        job.signal.throwIfAborted();
-      }, { grace: 0 });
-      await until(() => attempts.length === round);
-      await stop();
-    }
-    assert.deepEqual(attempts, [[1, Buffer.from([0xff])], [1, Buffer.from([0xff])]]);
-  });
-
-  test('merges unique jobs', async () => {
-    const queue = randomUUID(), { id } = await trivet.enqueue(queue, 1, { unique: 'key' }), second = await trivet.enqueue(queue, 2, { unique: 'key' });
-    assert.deepEqual([second.id, second.merged], [id, true]);
   });
 
   test('runs one suspect at a time', async (t) => {

@@ -224,18 +224,6 @@ test('an open-ended delete needs all', async () => {
   assert.equal((await trivet.txn({ then: [{ op: 'delete', start, end: '', all: true }] })).results[0].deleted, 1);
 });
 
-test('a new index is strict unless strict is false, and a declaration without it matches either kind', async () => {
-  for (const options of [{}, { strict: undefined }, { strict: null }, { strict: false }]) {
-    const name = randomUUID();
-    const spec = { prefix: `${name}/`, fields: [{ field: '/n', type: 'decimal' }] };
-    await trivet.createIndex(name, { ...spec, ...options });
-    await trivet.createIndex(name, spec);
-    const put = trivet.put(`${name}/a`, { n: 'text' });
-    await (options.strict === false ? put : assert.rejects(put, { code: 'not_indexable' }));
-    await trivet.request('DELETE', `/v1/indexes/${name}`);
-  }
-});
-
 test('a near miss of a variable is refused only if the client would use the default endpoints', () => {
   const configure = (env, options) => new Config({ ...options, [environment]: env });
   const url = 'http://127.0.0.1:1';
@@ -258,11 +246,4 @@ test('a near miss of a variable is refused only if the client would use the defa
 test('a record may have a short TTL', async () => {
   const once = { prefix: key, key, ttl: 3600 };
   assert.equal(await trivet.updateOnce(once, [key], (values) => ({ values, result: 7 })), 7);
-});
-
-test('an undefined field of a patch changes nothing', async () => {
-  const own = randomUUID();
-  await trivet.put(own, { a: 1, b: 1 });
-  await trivet.patch(own, { a: undefined, b: 2 });
-  assert.deepEqual((await trivet.get(own)).value, { a: 1, b: 2 });
 });

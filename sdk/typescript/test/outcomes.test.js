@@ -29,15 +29,6 @@ describe('a job', { timeout: 120_000 }, () => {
   }
   const returnWhenCanceled = (job) => once(job.signal, 'abort');
 
-  test('is released with its attempt if its handler returns because of a shutdown', async () => {
-    assert.equal(await nextAttempt(returnWhenCanceled, { grace: 0, maxAttempts: 1 }), 1);
-  });
-
-  test('uses an attempt if its handler returns because of its timeout', async () => {
-    assert.equal(await nextAttempt(returnWhenCanceled, { jobTimeout: 1 }), 2);
-    assert.equal(await nextAttempt(returnWhenCanceled, { jobTimeout: 1, maxAttempts: 1 }), 'dead');
-  });
-
   test('uses an attempt if its own process delays its renewal, but not in an outage', async (t) => {
     const visibility = 3000;
     const clock = performance.now.bind(performance);
@@ -87,10 +78,6 @@ describe('a job', { timeout: 120_000 }, () => {
         undefined,
       );
   });
-
-  test('is acknowledged if its handler returns within the grace period', async () => {
-    assert.equal(await nextAttempt(() => trivet.get('k'), { grace: 600_000 }), undefined);
-  });
 });
 
 describe('request', () => {
@@ -126,13 +113,6 @@ describe('a lock', { timeout: 120_000 }, () => {
   const ttl = 600_000;
   const lost = { code: 'lock_lost' };
   const revoke = ({ name, token }) => trivet.request('DELETE', `/v1/locks/${name}`, { query: { token } });
-
-  test('reports a loss that no renewal has noticed, and only once', async () => {
-    const lock = await trivet.lock(randomUUID(), { ttl });
-    await revoke(lock);
-    await assert.rejects(lock.release(), lost);
-    await lock.release();
-  });
 
   test("fails its block if it was lost, but does not hide the block's error", async () => {
     const name = randomUUID();

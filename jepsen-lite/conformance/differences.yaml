@@ -1,0 +1,61 @@
+# The intended differences between the clients. Every other difference that a rule finds is a bug.
+
+go-types:
+  clients: [go]
+  reason: >-
+    Go's types exclude null, NaN, fractions where an integer is needed, and unknown options, so such a call does not
+    compile. Its zero values are covered by rules of their own.
+go-zero-limit:
+  clients: [go]
+  reason: >-
+    A Query is a struct, in which a Limit of 0 cannot be told from none. The option Limit(0) of a listing is refused,
+    because a reader of Go would take it for no limit.
+go-not-found:
+  clients: [go]
+  reason: >-
+    Go reports a missing index or job with a code of its own, because errors.Is needs one sentinel for each. It also
+    reports a missing key as ErrNotFound, which its driver turns into null.
+go-context:
+  clients: [go]
+  reason: >-
+    A call that ends with its context has the code timeout or canceled, and wraps the context's error, as Go programs
+    expect. A timeout still matches ErrUnavailable.
+go-index-failed:
+  clients: [go]
+  reason: Go tells a failed build from a running one by the code index_failed, which also matches ErrIndexNotReady.
+go-unlock:
+  clients: [go]
+  reason: >-
+    Unlock is usually deferred, so it returns the cluster's guard_failed each time. The other clients raise lock_lost,
+    which a block can tell from the guard_failed of its own writes, and raise it only once.
+go-remaining:
+  clients: [go]
+  reason: An Item has its Lease instead of the remaining time, which LeaseInfo returns.
+go-list-revision:
+  clients: [go]
+  reason: >-
+    Go reads all pages of a listing at the revision of the first, unless it has the option After. The other clients read
+    each page at the current revision, unless the listing names one, so that a slow loop never fails with compacted.
+go-empty-key:
+  clients: [go]
+  reason: >-
+    An option that is present must be valid. The other clients have no way to omit an argument conditionally, so they
+    take an empty idempotency key for none.
+go-short-times:
+  clients: [go]
+  reason: >-
+    A time.Duration has a unit, so Go raises a short TTL or visibility timeout to a second. In the other clients, such a
+    number is more likely to have the wrong unit. A JobTimeout of 0 is Go's way to write infinity.
+python-cancellation:
+  clients: [python, python-async]
+  reason: >-
+    A blocking call cannot be canceled. A canceled task raises asyncio.CancelledError, which must not be replaced and
+    has no outcome.
+python-defaults:
+  clients: [python, python-async]
+  reason: >-
+    The signatures of lock and work show their defaults, which are numbers, so None is not among their values. Its
+    refusal names the argument.
+no-undefined:
+  clients: [go, python, python-async]
+  reason: Only JavaScript has a value that stands for an omitted argument.

@@ -1,0 +1,181 @@
+package conformance
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"trivet/client"
+)
+
+// The functions in this file convert the arguments of a rule for the Go client. They panic if Go's types cannot
+// express one.
+
+func seconds(value any) time.Duration { return time.Duration(number(value) * float64(time.Second)) }
+
+func int64Of(value any) (n int64) {
+	must(json.Unmarshal([]byte(value.(json.Number)), &n))
+	return n
+}
+
+func uint64Of(value any) (n uint64) {
+	must(json.Unmarshal([]byte(value.(json.Number)), &n))
+	return n
+}
+
+func timeOf(value any) time.Time {
+	t, err := time.Parse(time.RFC3339, value.(object)["!time"].(string))
+	must(err)
+	return t
+}
+
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+// options returns the options of a call, except for its timeout and those that the caller handles.
+func options[Option any](d *goDriver, fields object, handled ...string) (list []Option) {
+	for name, value := range fields {
+		if name != "timeout" && value != false && !slices.Contains(handled, name) {
+			list = append(list, d.option(name, value).(Option))
+		}
+	}
+	return list
+}
+
+func (d *goDriver) option(name string, value any) any {
+	switch name {
+	case "ttl":
+		return client.WithTTL(seconds(value))
+	case "expires_at":
+		return client.WithExpiresAt(timeOf(value))
+	case "if_revision":
+		return client.IfRevision(uint64Of(value))
+	case "guard":
+		return d.resolve(value).(*client.Lock).Guard()
+	case "idempotency_key":
+		return client.WithIdempotencyKey(value.(string))
+	case "min":
+		return client.Min(int64Of(value))
+	case "max":
+		return client.Max(int64Of(value))
+	case "limit":
+		return client.Limit(int(int64Of(value)))
+	case "after":
+		return client.After(value.(string))
+	case "revision":
+		return client.AtRevision(uint64Of(value))
+	case "delay":
+		return client.Delay(seconds(value))
+	case "run_at":
+		return client.RunAt(timeOf(value))
+	case "group":
+		return client.Group(value.(string))
+	case "unique":
+		return client.Unique(value.(string))
+	case "wait":
+		return client.WithWait(seconds(value))
+	case "owner":
+		return client.WithOwner(value.(string))
+	case "concurrency":
+		return client.Concurrency(int(int64Of(value)))
+	case "max_attempts":
+		return client.MaxAttempts(int(int64Of(value)))
+	case "visibility":
+		return client.Visibility(seconds(value))
+	case "job_timeout":
+		return client.JobTimeout(seconds(value))
+	case "grace":
+		return client.ShutdownGrace(seconds(value))
+	case "backoff":
+		return client.Backoff(seconds(value), time.Hour)
+	}
+	flags := object{
+		"ttl_pauses": client.TTLPauses(), "keep_ttl": client.KeepLease(), "evictable": client.Evictable(),
+		"reverse": client.Reverse(), "replace": client.Replace(), "ordered": client.Ordered(),
+	}
+	if value != true || flags[name] == nil {
+		panic("there is no option " + name + " with this value")
+	}
+	return flags[name]
+}
+
+func queryOf(fields object) (q client.Query) {
+	var given struct {
+		Equal, In      []any
+		Start, End     any
+		StartAfter     any `json:"start_after"`
+		EndAt          any `json:"end_at"`
+		Prefix, After  string
+		Reverse, Count bool
+		Limit, Offset  int
+		Timeout        any
+	}
+	must(decodeStrictly(fields, &given))
+	if given.In != nil {
+		q.In = client.AnyOf(given.In)
+	}
+	q.Equal, q.Start, q.End, q.StartAfter, q.EndAt, q.Prefix = given.Equal, given.Start, given.End, given.StartAfter, given.EndAt, given.Prefix
+	q.After, q.Reverse, q.Count, q.Limit, q.Offset = given.After, given.Reverse, given.Count, given.Limit, given.Offset
+	return q
+}
+
+func indexOf(fields object) client.IndexSpec {
+	spec := client.IndexSpec{Prefix: fields["prefix"].(string), Unique: fields["unique"] == true, Strict: fields["strict"] == true, Lenient: fields["strict"] == false}
+	must(decodeStrictly(fields["fields"], &spec.Fields))
+	return spec
+}
+
+// operation returns the write of a transaction that a call describes.
+func (d *goDriver) operation(on *client.Client, c call) client.Op {
+	switch c.Method {
+	case "put":
+		return client.OpPut(c.text(0), bytesOf(c.Args[1]), options[client.OpPutOption](d, c.Options)...)
+	case "patch":
+		return client.OpPatch(c.text(0), bytesOf(c.Args[1]))
+	case "delete":
+		return client.OpDelete(c.text(0))
+	case "add":
+		return client.OpIncrement(c.text(0), int64Of(c.Args[1]), options[client.OpIncrementOption](d, c.Options)...)
+	case "enqueue":
+		return on.Queue(c.text(0)).OpEnqueue(bytesOf(c.Args[1]), options[client.DelayOption](d, c.Options)...)
+	case "cancel_job":
+		return on.Queue(c.text(0)).OpDeleteUnique(c.Options["unique"].(string))
+	}
+	panic("a transaction has no call " + c.Method)
+}
+
+// operations converts the API's JSON for puts, patches, deletes and additions.
+func (d *goDriver) operations(on *client.Client, list any) (ops []client.Op) {
+	for _, element := range list.([]any) {
+		fields := merged(element.(object), nil)
+		c := call{Method: fields["op"].(string), Args: []any{fields["key"], fields["json"]}, Options: fields}
+		if c.Method == "add" {
+			c.Args[1] = fields["delta"]
+		}
+		for _, name := range []string{"op", "key", "json", "delta"} {
+			delete(fields, name)
+		}
+		ops = append(ops, d.operation(on, c))
+	}
+	return ops
+}
+
+// txn converts the API's JSON, with comparisons for equality of a field or a revision.
+func (d *goDriver) txn(on *client.Client, fields object) *client.Txn {
+	fields = merged(object{"if": []any{}, "then": []any{}, "else": []any{}}, fields)
+	txn := on.Txn().Then(d.operations(on, fields["then"])...).Else(d.operations(on, fields["else"])...)
+	for _, element := range fields["if"].([]any) {
+		switch c := element.(object); [2]any{c["target"], c["op"]} {
+		case [2]any{"field", "=="}:
+			txn.If(client.FieldOf(c["key"].(string), c["field"].(string)).Equal(c["json"]))
+		case [2]any{"mod_revision", "=="}:
+			txn.If(client.ModRevisionOf(c["key"].(string)).Equal(uint64Of(c["number"])))
+		default:
+			panic("the driver lacks the comparison " + show(c))
+		}
+	}
+	return txn
+}

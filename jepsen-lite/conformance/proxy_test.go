@@ -1,0 +1,137 @@
+package conformance
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"regexp"
+	"slices"
+	"sync"
+)
+
+// proxy is between the clients of one rule and the member. It forwards every request that no fault matches.
+type proxy struct {
+	*httptest.Server
+	forward *httputil.ReverseProxy
+
+	mu     sync.Mutex
+	faults []*fault
+}
+
+// fault is what the proxy does with some requests. README.md describes the fields.
+type fault struct {
+	Match       string
+	Skip, Times int
+	Do          string
+	Status      int
+	Headers     map[string]string
+	Body        any
+
+	pattern *regexp.Regexp
+	ended   chan struct{}
+	seen    int // guarded by proxy.mu
+}
+
+func startProxy(ctx context.Context, member string) *proxy {
+	target, _ := url.Parse(member)
+	quiet := log.New(io.Discard, "", 0)
+	p := &proxy{forward: &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, ErrorLog: quiet}}
+	p.Server = httptest.NewUnstartedServer(p)
+	p.Config.ErrorLog, p.Config.Protocols = quiet, new(http.Protocols)
+	p.Config.Protocols.SetHTTP1(true)
+	p.Config.Protocols.SetUnencryptedHTTP2(true)
+	p.Config.BaseContext = func(net.Listener) context.Context { return ctx }
+	p.Start()
+	return p
+}
+
+func (p *proxy) add(fields object) (*fault, error) {
+	f := &fault{ended: make(chan struct{})}
+	if err := decodeStrictly(fields, f); err != nil {
+		return nil, err
+	}
+	if !slices.Contains([]string{"count", "respond", "cut", "lose", "hold"}, f.Do) {
+		return nil, fmt.Errorf("a fault cannot do %q", f.Do)
+	}
+	f.pattern = regexp.MustCompile("(?s)" + f.Match)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.faults = append(p.faults, f)
+	return f, nil
+}
+
+func (p *proxy) count(f *fault) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return f.seen
+}
+
+// end removes a fault, and forwards the requests that it holds.
+func (p *proxy) end(f *fault) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.faults = slices.DeleteFunc(p.faults, func(other *fault) bool { return other == f })
+	close(f.ended)
+}
+
+// faultOf counts a request for each fault that matches it, and returns the first that acts on it.
+func (p *proxy) faultOf(r *http.Request) *fault {
+	body, _ := io.ReadAll(r.Body) // the member refuses a truncated one
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	target, _ := url.PathUnescape(r.RequestURI)
+	text := bytes.NewBufferString(r.Method + " " + target + "\n")
+	_ = r.Header.Write(text)
+	text.Write(body)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := &fault{Do: "count"}
+	for _, f := range p.faults {
+		if !f.pattern.Match(text.Bytes()) {
+			continue
+		}
+		if f.seen++; first.Do == "count" && f.seen > f.Skip && (f.Times == 0 || f.seen <= f.Skip+f.Times) {
+			first = f
+		}
+	}
+	return first
+}
+
+func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	switch f := p.faultOf(r); f.Do {
+	case "respond":
+		body, isText := f.Body.(string)
+		if !isText {
+			body = string(encode(f.Body))
+			w.Header().Set("Content-Type", "application/json")
+			if f.Status >= http.StatusBadRequest {
+				w.Header().Set("Content-Type", "application/problem+json")
+			}
+		}
+		for name, value := range f.Headers {
+			w.Header().Set(name, value)
+		}
+		w.WriteHeader(f.Status)
+		_, _ = io.WriteString(w, body)
+		return
+	case "lose":
+		p.forward.ServeHTTP(httptest.NewRecorder(), r)
+		panic(http.ErrAbortHandler)
+	case "cut":
+		panic(http.ErrAbortHandler)
+	case "hold":
+		select {
+		case <-f.ended:
+		case <-r.Context().Done():
+			panic(http.ErrAbortHandler)
+		}
+	}
+	p.forward.ServeHTTP(w, r)
+}

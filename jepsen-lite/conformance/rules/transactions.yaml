@@ -1,0 +1,260 @@
+# Within a function, a call without `tx.` is a concurrent one of another caller.
+
+- rule: the writes of a transaction commit at one revision, and it returns the result of its function
+  steps:
+    - {put: [$id/deleted, 1]}
+    - {put: [$id/patched, {a: 1, b: 2}]}
+    - {enqueue: [$id, canceled], with: {unique: old}}
+    - transaction: []
+      function:
+        - {tx.put: [$id/put, !bytes ff], with: {ttl: 3600}}
+        - {tx.patch: [$id/patched, {b: null}]}
+        - {tx.delete: [$id/deleted]}
+        - {tx.add: [$id/added, 5], with: {max: 5}}
+        - {tx.enqueue: [$id, new], with: {delay: 3600}}
+        - {tx.cancel_job: [$id], with: {unique: old}}
+        - {get: [$id/put], returns: null}
+        - {return: {answer: 42}}
+      returns: {answer: 42}
+    - {get: [$id/put], as: put}
+    - list: [$id/]
+      returns:
+        - {value: 5, mod_revision: $put.mod_revision}
+        - {value: !exactly {a: 1}, mod_revision: $put.mod_revision}
+        - {value: !bytes ff}
+    - {http: [GET, /v1/queues/$id], returns: {ready: 0, delayed: 1}}
+
+- rule: a get sees the earlier put or delete of its transaction
+  steps:
+    - {put: [$id/a, 1]}
+    - transaction: []
+      function:
+        - {tx.delete: [$id/a]}
+        - {tx.get: [$id/a], returns: null}
+        - {tx.put: [$id/a, {n: 2}]}
+        - {tx.get: [$id/a], returns: {value: {n: 2}, version: 0, mod_revision: 0}}
+        - {tx.put: [$id/b, 1]}
+        - {tx.delete: [$id/b]}
+    - {list: [$id/], returns: [{key: $id/a, value: {n: 2}, version: 2}]}
+
+- rule: a function runs again if anything that it has read has changed
+  steps:
+    - &index {create_index: [$id], with: {prefix: $id/, fields: [{field: /n, type: decimal}]}}
+    - each:
+        read: [{call: get, of: $id/a}, {call: list, of: $id/}, {call: query, of: $id}, {call: query_page, of: $id}]
+        change: [create, replace, delete]
+      all:
+        - {when: {change: create}, delete: [$id/a]}
+        - {when: {change: !match replace|delete}, put: [$id/a, {n: 0}]}
+        - transaction: []
+          function:
+            - {tx.$read.call: [$read.of]}
+            - {when: {run: 1, change: !match create|replace}, put: [$id/a, {n: 1}]}
+            - {when: {run: 1, change: delete}, delete: [$id/a]}
+            - {tx.add: [$id, 1]}
+            - {return: $run}
+          returns: 2
+    - {get: [$id], returns: {value: 12}}
+
+- rule: a function runs once if only other keys have changed
+  steps:
+    - {fill: [$id/, 4]}
+    - *index
+    - transaction: []
+      function:
+        - {tx.get: [$id/+0000]}
+        - {tx.query: [$id], with: {equal: [1]}}
+        - {tx.list: [$id/], with: {limit: 2}}
+        - {put: [$id/+0003, {n: 30}]}
+        - {put: [$id, 5]}
+        - {tx.add: [$id, 1]}
+        - {return: $run}
+      returns: 1
+    - {get: [$id], returns: {value: 6}}
+
+- rule: a transaction depends on every page of a listing
+  steps:
+    - {fill: [$id/, 1100]}
+    - transaction: []
+      function: [{tx.list: [$id/]}, {when: {run: 1}, delete: [$id/+1099]}, {tx.put: [$id, 1]}, {return: $run}]
+      returns: 2
+
+- rule: a repeated get returns the same item
+  steps:
+    - {put: [$id, 1]}
+    - transaction: []
+      function: [{tx.get: [$id], returns: {value: $run}}, {when: {run: 1}, put: [$id, 2]}, {tx.get: [$id], returns: {value: $run}}, {tx.delete: [$id]}]
+    - {get: [$id], returns: null}
+
+- rule: a result or an error counts only if the reads behind it were consistent
+  steps:
+    - each: {ending: [returns, throws]}
+      transaction: []
+      function:
+        - {tx.get: [$id/a]}
+        - {when: {run: 1}, txn: [], with: {then: [{op: add, key: $id/a, delta: 1}, {op: add, key: $id/b, delta: 1}]}}
+        - {tx.get: [$id/b]}
+        - {when: {run: 1, ending: throws}, throw: a state that never existed}
+        - {return: $run}
+      returns: 2
+
+- rule: a function that throws writes nothing
+  steps:
+    - transaction: []
+      function: [{tx.get: [$id/a]}, {tx.get: [$id/b]}, {tx.put: [$id, 1]}, {throw: run $run}]
+      fails: {code: thrown, message: run 1}
+    - &nothing {get: [$id], returns: null}
+
+- rule: a read that cannot see an earlier write is refused, and prevents the commit
+  steps:
+    - *index
+    - each: {read: [{call: list, of: $id/}, {call: query, of: $id}, {call: query_page, of: $id}]}
+      transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.put: [$id/a, {n: 1}]}, {tx.$read.call: [$read.of], refused: earlier writes}]
+      refused: earlier writes
+    - each: {write: [{call: add, of: 1}, {call: patch, of: {n: 1}}]}
+      transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.$write.call: [$id/a, $write.of]}, {tx.get: [$id/a], refused: until the commit}]
+      refused: until the commit
+    - *nothing
+    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.list: [$id/], returns: []}, {tx.query: [$id], returns: []}]}
+
+- rule: a failed read prevents the commit, even if the function goes on
+  steps:
+    - {proxy: [{match: $id/secret, do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied}}]}
+    - each: {call: [get, list, query]}
+      transaction: []
+      function: [{tx.$call: [$id/secret], fails: permission_denied}, {tx.put: [$id, 1]}]
+      fails: permission_denied
+    - {transaction: [], function: [{tx.get: [""], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
+    - *nothing
+
+- rule: a refused write prevents the commit, even if the function goes on
+  steps:
+    - {transaction: [], function: [{tx.put: ["", 1], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
+    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id, 1], fails: duplicate_key}], fails: duplicate_key}
+    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id/n, 1], with: {max: 0}}], fails: out_of_bounds}
+    - transaction: []
+      function: [{each: {i: !range [1, 512]}, tx.put: [$id/$i, 1]}, {tx.put: [$id, 1], fails: too_large}]
+      fails: too_large
+    - {list: [$id], returns: []}
+
+- rule: the calls of a transaction check their arguments as the client's do
+  steps:
+    - {put: [$id/a, 1], as: first}
+    - transaction: []
+      function: [{tx.list: [$id/], with: {revision: $first.revision}, refused: revision}, {throw: refused}]
+      fails: thrown
+    - each: {call: [put, add], ttl: [0, -1]}
+      transaction: []
+      function: [{tx.$call: [$id, 1], with: {ttl: $ttl}, refused: ttl}]
+      refused: ttl
+    - differs: go-types
+      transaction: []
+      function:
+        - {each: {delta: [null, !undefined "", .nan, 1.5]}, tx.add: [$id, $delta], refused: delta}
+        - {each: {bound: [null, .nan, 1.5]}, tx.add: [$id, 1], with: {max: $bound}, refused: max}
+        - {tx.put: [$id, 1], with: {ttl: .nan}, refused: ttl}
+        - {tx.put: [$id, 1], with: {expires_at: 1900000000}, refused: expires_at}
+        - {tx.patch: [$id, null], refused: patch}
+        - {tx.enqueue: [$id, 1], with: {delay: .nan}, refused: delay}
+        - {tx.enqueue: [$id, 1], with: {unique: null}, refused: unique}
+        - {tx.list: [$id], with: {limit: .nan}, refused: limit}
+      refused: delta
+    - *nothing
+
+- rule: a tx ends with its function
+  steps:
+    - {transaction: [], function: [{value: [$tx], as: ended}]}
+    - all: [{ended.put: [$id, 1]}, {ended.get: [$id]}, {ended.list: [$id]}]
+      fails: {message: !match after its function}
+
+- rule: a transaction is guarded, even if it only reads
+  steps:
+    - {lock: [$id], with: {ttl: 600}, as: lock}
+    - {transaction: [], with: {guard: $lock}, function: [{tx.add: [$id/n, 1]}]}
+    - {lock.release: []}
+    - all: [{transaction: [], function: [{tx.put: [$id, 1]}]}, {transaction: [], function: [{tx.get: [$id]}]}]
+      with: {guard: $lock}
+      fails: guard_failed
+    - *nothing
+
+- rule: a commit whose response is lost is applied once, and its function does not run again
+  steps:
+    - transaction: []
+      function: [{tx.get: [$id]}, {tx.put: [$id, $run]}, {proxy: [{match: $id|txn, do: lose, times: 2}]}, {return: $run}]
+      returns: 1
+    - {get: [$id], returns: {value: 1, version: 1}}
+
+- rule: a commit that times out has an unknown outcome
+  steps:
+    - {put: [$id, 0]}
+    - transaction: []
+      with: {timeout: 2}
+      function: [{note: [$run]}, {tx.put: [$id, 1]}, {proxy: [{do: hold}]}]
+      fails: {code: unavailable, outcome: unknown}
+      differs: {go-context: {fails: {code: timeout, outcome: unknown}}}
+    - {notes: [], returns: [1]}
+
+- rule: conflicts end with the timeout
+  steps:
+    - transaction: []
+      with: {timeout: 1}
+      function: [{tx.get: [$id/hot]}, {add: [$id/hot, 1]}, {tx.put: [$id, 1]}]
+      # The time can also run out during a request.
+      fails: {code: !match precondition_failed|unavailable, outcome: !match .}
+      differs: {go-context: {fails: {code: timeout, outcome: !match .}}}
+    - *nothing
+
+- rule: concurrent transactions that share only a query all end, and one of them books
+  steps:
+    - *index
+    - each: {caller: !range [1, 30]}
+      concurrently: true
+      transaction: []
+      function:
+        - {tx.query_page: [$id], with: {equal: [7], count: true}, as: page}
+        - {when: {page.count: 0}, tx.put: [$id/$caller, {n: 7}]}
+    - {query_page: [$id], with: {count: true}, returns: {count: 1}}
+
+- rule: a request applies once, in any client
+  steps:
+    - {open: [], as: other}
+    - all:
+        - {transaction: [], function: [{tx.add: [$id, 1]}, {return: {paid: 1}}]}
+        - {other.transaction: [], function: [{throw: a repeated request has run its function}]}
+      with: {once: &once {prefix: $id/requests/, key: a, request: pay 1}}
+      returns: {paid: 1}
+    - {transaction: [], with: {once: {prefix: $id/requests/, key: a, request: pay 2}}, function: [], fails: idempotency_key_reused}
+    - {get: [$id], returns: {value: 1}}
+
+- rule: a request whose function throws is not recorded, and one without a key is applied each time
+  steps:
+    - {transaction: [], with: {once: *once}, function: [{tx.add: [$id, 1]}, {throw: refused}], fails: thrown}
+    - {each: {i: [1, 2]}, transaction: [], with: {once: {prefix: $id/requests/, key: ""}}, function: [{tx.add: [$id, 1]}]}
+    - {list: [$id], returns: [{value: 2}]}
+
+- rule: of two duplicates that have both read, one applies
+  steps:
+    - {open: [], as: other}
+    - transaction: []
+      with: {once: *once}
+      function:
+        - {other.transaction: [], with: {once: *once}, function: [{tx.add: [$id, 1]}, {return: inner}]}
+        - {tx.add: [$id, 10]}
+        - {return: outer}
+      returns: inner
+    - {get: [$id], returns: {value: 1}}
+
+- rule: a job ends with the commit of a transaction
+  steps:
+    - {enqueue: [$id, 1]}
+    - work: [$id]
+      background: worker
+      function:
+        - job.done: []
+          function: [{tx.get: [$id]}, {when: {run: 1}, put: [$id, 0]}, {tx.put: [$id, $run]}]
+        - {note: [$job.attempt]}
+    - {notes: [], returns: [1], until: true}
+    - {get: [$id], returns: {value: 2}}
+    - {http: [GET, /v1/queues/$id], returns: {ready: 0, in_flight: 0}}
