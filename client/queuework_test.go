@@ -519,38 +519,6 @@ func TestAnIdleWorkerLogsAnOutageAndItsEnd(t *testing.T) {
 	})
 }
 
-func TestCanceledJobIsAcknowledgedOnlyByDone(t *testing.T) {
-	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
-		q := c.Queue("q")
-		handle := func(ctx context.Context, job *client.Job) error {
-			if string(job.Value()) == "quick" {
-				time.Sleep(2 * time.Second)
-				return nil
-			}
-			if <-ctx.Done(); string(job.Value()) == "done" {
-				return job.Done(ctx, client.OpAdd("results", 1))
-			}
-			return nil
-		}
-		for _, value := range []string{"quick", "done", "unfinished"} {
-			enqueue(t, q, value)
-		}
-		stop := startWork(t, q, handle, client.Concurrency(3), client.MaxAttempts(1), client.ShutdownGrace(4*time.Second))
-		time.Sleep(time.Second)
-		stop()
-		requireStats(t, q, client.QueueStats{Ready: 1})
-		require.Equal(t, "1", string(mustGet(t, c, "results").Value))
-
-		// The shutdown did not count as an attempt, but a timeout does.
-		enqueue(t, q, "done")
-		stop = startWork(t, q, handle, client.MaxAttempts(1), client.JobTimeout(time.Second))
-		time.Sleep(5 * time.Second)
-		stop()
-		require.Equal(t, map[string]string{"unfinished": "1 timed out after 1s: the handler returned without calling Done"}, deadLetters(t, q))
-		require.Equal(t, "2", string(mustGet(t, c, "results").Value))
-	})
-}
-
 func TestWorkRefusesTheOptionsThatItCannotHonor(t *testing.T) {
 	q := open(t, trivettest.Start(t, trivettest.Nodes(1)).Config()).Queue("q")
 	ctx, cancel := context.WithCancel(t.Context())

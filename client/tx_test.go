@@ -39,26 +39,6 @@ func alone(t *testing.T, f func(*testing.T, *trivettest.Cluster, *client.Client)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) { f(t, cluster, cluster.Client()) }, append(opts, trivettest.Nodes(1))...)
 }
 
-func TestUpdateRerunsACallbackThatFailedAfterInconsistentReads(t *testing.T) {
-	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
-		mustPut(t, c, "from", "token")
-		runs := 0
-		_, err := c.Update(t.Context(), func(tx *client.Tx) error {
-			_, noTo := tx.Get("to")
-			if runs++; runs == 1 {
-				_, err := c.Txn().Then(client.OpDelete("from"), client.OpPut("to", nil)).Commit(t.Context())
-				require.NoError(t, err)
-			}
-			if _, noFrom := tx.Get("from"); noTo != nil && noFrom != nil {
-				return errors.New("the token is nowhere")
-			}
-			return errors.New("the token has moved")
-		})
-		require.EqualError(t, err, "the token has moved")
-		require.Equal(t, 2, runs)
-	})
-}
-
 // With equal attempt durations, the client that won last would always win again.
 func TestContendedUpdatesStarveNoClient(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {

@@ -13,7 +13,7 @@ go-zero-limit:
 go-not-found:
   clients: [go]
   reason: >-
-    Go reports a missing index or job with a code of its own, because errors.Is needs one sentinel for each. It also
+    Go reports a missing index with a code of its own, because errors.Is needs a sentinel for it. It also
     reports a missing key as ErrNotFound, which its driver turns into null.
 go-context:
   clients: [go]

@@ -236,7 +236,7 @@ func (d *goDriver) onHandle(ctx context.Context, on any, c call) (any, error) {
 		} else if len(c.Args) > 0 {
 			ops = d.operations(job.client, c.Args[0])
 		}
-		return nil, job.Done(ctx, ops...)
+		return nil, job.Done(job.ctx, ops...) // as a handler would, although that context may be canceled
 	case "next":
 		return on.(*goWatch).next()
 	}

@@ -132,6 +132,8 @@ func matches(want, got any) bool {
 		return isNumber && number(args[0]) <= number(got) && number(got) <= number(args[1])
 	case "!above":
 		return isNumber && number(got) > number(content)
+	case "!length":
+		return isList && matches(args[0], plain(len(list)))
 	case "!match":
 		return regexp.MustCompile(content.(string)).MatchString(fmt.Sprint(got))
 	case "!unordered":
@@ -159,6 +161,7 @@ func TestMatchingTellsResultsApart(t *testing.T) {
 		{`!exactly {a: 1}`, `{a: 1}`, `{a: 1, b: 2}`},
 		{`!between [1, 2]`, `1.5`, `3`},
 		{`!above 1`, `2`, `1`},
+		{`!length [!above 1]`, `[1, 2]`, `[1]`},
 		{`!match ^a`, `ab`, `ba`},
 		{`!unordered [1, 2]`, `[2, 1]`, `[1, 1]`},
 		{`!bytes ff`, `!bytes ff`, `ff`},

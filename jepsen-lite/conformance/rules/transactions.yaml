@@ -67,6 +67,9 @@
         - {tx.list: [$id/], with: {limit: 2}}
         - {put: [$id/+0003, {n: 30}]}
         - {put: [$id, 5]}
+        - {tx.get: [$id/missing], returns: null}
+        - {put: [$id/missing, {n: 40}]}
+        - {delete: [$id/missing]}
         - {tx.add: [$id, 1]}
         - {return: $run}
       returns: 1
@@ -217,6 +220,15 @@
         - {when: {page.count: 0}, tx.put: [$id/$caller, {n: 7}]}
     - {query_page: [$id], with: {count: true}, returns: {count: 1}}
 
+- rule: concurrent transactions that share only a listing take turns
+  steps:
+    - each: {caller: !range [1, 30]}
+      concurrently: true
+      transaction: []
+      function: [{note: [$run]}, {tx.list: [$id/]}, {tx.put: [$id/$caller, 1]}]
+    - {list: [$id/], returns: !length [30]}
+    - {notes: [], returns: !length [!between [30, 90]]}
+
 - rule: a request applies once, in any client
   steps:
     - {open: [], as: other}
@@ -253,7 +265,9 @@
       background: worker
       function:
         - job.done: []
-          function: [{tx.get: [$id]}, {when: {run: 1}, put: [$id, 0]}, {tx.put: [$id, $run]}]
+          function: [{tx.get: [$id]}, {when: {run: 1}, put: [$id, 0]}, {tx.put: [$id, $run]}, {return: $run}]
+          returns: 2
+        - {job.done: [], function: [{tx.put: [$id, 0]}], fails: job_lost}
         - {note: [$job.attempt]}
     - {notes: [], returns: [1], until: true}
     - {get: [$id], returns: {value: 2}}

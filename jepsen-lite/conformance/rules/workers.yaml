@@ -53,10 +53,13 @@
 
 - rule: a canceled job can still be acknowledged by done
   steps:
-    - {enqueue: [$id, 1]}
-    - {work: [$id], with: {grace: 0}, background: worker, function: [*stop, *canceled, {job.done: []}]}
-    - {worker.wait: []}
-    - *empty
+    - each: {limit: [{grace: 0}, {job_timeout: 0.05}]}
+      all:
+        - {enqueue: [$id, 1]}
+        - {work: [$id], with: $limit, background: worker, function: [*stop, *canceled, {job.done: [[{op: add, key: $id, delta: 1}]]}]}
+        - {worker.wait: []}
+        - *empty
+    - {get: [$id], returns: {value: 2}}
 
 - rule: the writes of done commit with the acknowledgment, or not at all
   steps:

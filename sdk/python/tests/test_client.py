@@ -132,7 +132,7 @@ class ClientTest(unittest.TestCase):
             if path.endswith("/last/nack"):
                 ids.append("last")
             if not path.endswith("/receive"):
-                return respond({"revision": 1, "results": []})
+                return respond({"succeeded": True, "revision": 1, "results": []})
             time.sleep(1.1 if ids[-1:] == ["lost"] else 0.1)  # late enough to be renewed before its start
             return respond({"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []})
 

@@ -1,14 +1,13 @@
-"""Transactions, and the updates and jobs that build on them. These tests need the same member as test_client.py."""
+"""Transactions, and the updates that build on them. These tests need the same member as test_client.py."""
 
 import asyncio
-import threading
 import unittest
 import uuid
 from contextlib import suppress
 from functools import partial
 from unittest import mock
 
-from trivet import AsyncClient, Client, Once, TrivetError
+from trivet import AsyncClient, Client, TrivetError
 
 
 class TransactionTest(unittest.TestCase):
@@ -63,21 +62,6 @@ class TransactionTest(unittest.TestCase):
             self.assertRaisesRegex((TrivetError, TypeError), expected, self.client.transaction, partial(body, mistake))
         self.assertEqual(self.values(), [None] * 3)
 
-    def test_neither_a_result_nor_an_error_comes_from_a_state_that_never_existed(self):
-        def body(fail, tx):
-            if (first := tx.get(a).value) == 0:
-                self.client.update_many([a, b], lambda _: [-1, 1])
-            total = first + tx.get(b).value
-            if fail:
-                raise ValueError(total)
-            return total
-
-        a, b, _ = self.keys
-        self.client.put(a, 0)
-        self.assertEqual(self.client.transaction(partial(body, False)), 0)
-        self.client.put(a, 0)
-        self.assertRaisesRegex(ValueError, "^0$", self.client.transaction, partial(body, True))
-
     def test_an_update_deletes_its_key_or_leaves_it_missing(self):
         client, (a, b, c) = self.client, self.keys
         client.update_many([a, b], lambda _: [1, 1])
@@ -86,20 +70,6 @@ class TransactionTest(unittest.TestCase):
         client.update(a, lambda _, tx: tx.delete(a))
         client.update(b, lambda old, tx: tx.ops.append({"op": "delete", "key": b}) or old)
         self.assertEqual(self.values(), [None] * 3)
-
-    def test_transactions_that_share_only_a_listing_take_turns(self):
-        async def append(tx):
-            runs.append(tx)
-            tx.put(f"{self.prefix}{uuid.uuid4()}", len([item async for item in tx.list(self.prefix)]))
-
-        async def burst():
-            async with AsyncClient(timeout=60) as client:
-                await asyncio.gather(*(client.transaction(append) for _ in range(60)))
-
-        runs = []
-        asyncio.run(burst())
-        self.assertEqual(len({item.value for item in self.client.list(self.prefix)}), 60)
-        self.assertLessEqual(len(runs), 3 * 60)
 
     def test_a_transaction_does_not_race_the_holder_of_a_turn_who_has_made_the_same_read(self):
         async def race(key, read):
@@ -129,24 +99,3 @@ class TransactionTest(unittest.TestCase):
         with mock.patch("trivet._turns.LONGEST_TURN", 600):
             for key, read in zip(self.keys, reads, strict=False):
                 self.assertEqual(asyncio.run(race(key, read)), (["holder", "holder", "late"], 2))
-
-    def test_a_request_and_a_job_apply_their_transaction_once(self):
-        def increment(tx):
-            if not (old := tx.get(key)):
-                client.put(key, 10)
-            tx.put(key, (old.value if old else 0) + 1)
-            return old and old.value
-
-        def handle(job):
-            stop.set()
-            results.append(job.done(increment))
-            try:
-                job.done(increment)
-            except TrivetError as error:
-                results.append(error.code)
-
-        client, key, stop, results = self.client, self.keys[0], threading.Event(), []
-        for body in (lambda tx: tx.enqueue(self.name, key) or "ordered", self.fail):
-            self.assertEqual(client.transaction(body, once=Once(self.prefix, "r")), "ordered")
-        client.work(self.name, handle, stop=stop)
-        self.assertEqual((results, self.values()[0]), ([10, "job_lost"], 11))

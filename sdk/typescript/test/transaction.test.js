@@ -1,4 +1,4 @@
-// Transactions, and the updates and jobs that build on them. These tests need the same member as client.test.js.
+// Transactions, and the updates that build on them. These tests need the same member as client.test.js.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
@@ -69,19 +69,6 @@ test('a call that fails prevents the commit, even if the function catches its er
   assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
 });
 
-test('neither a result nor an error comes from a state that never existed', async () => {
-  for (const end of [String, (sum) => Promise.reject(String(sum))]) {
-    const [, a, b] = newKeys();
-    let runs = 0;
-    const body = async (tx) => {
-      const first = (await tx.get(a))?.value ?? 0;
-      if (++runs === 1) await trivet.updateMany([a, b], () => [-1, 1]);
-      return end(first + (await tx.get(b)).value);
-    };
-    assert.equal(await trivet.transaction(body).catch(String), '0');
-  }
-});
-
 test('an update deletes its key, or leaves it missing', async () => {
   const [, a, b, c] = newKeys();
   await Promise.all([trivet.put(a, 1), trivet.put(b, 1)]);
@@ -90,18 +77,6 @@ test('an update deletes its key, or leaves it missing', async () => {
   await trivet.update(a, (_, tx) => tx.delete(a));
   await trivet.update(b, (old, tx) => (tx.ops.push({ op: 'delete', key: b }), old));
   assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
-});
-
-test('transactions that share only a listing take turns', async () => {
-  const [prefix] = newKeys();
-  let runs = 0;
-  const append = async (tx) => {
-    runs++;
-    tx.put(prefix + randomUUID(), (await Array.fromAsync(tx.list(prefix))).length);
-  };
-  await Promise.all(Array.from({ length: 60 }, () => trivet.transaction(append)));
-  assert.equal(new Set(await Array.fromAsync(trivet.list(prefix), ({ value }) => value)).size, 60);
-  assert.ok(runs <= 3 * 60, `${runs} runs`);
 });
 
 test('a transaction does not race the holder of a turn who has made the same read', async () => {
@@ -121,27 +96,4 @@ test('a transaction does not race the holder of a turn who has made the same rea
     await late;
     assert.deepEqual([runs, await valuesOf([key])], [['holder', 'holder', 'late'], [2]]);
   }
-});
-
-test('a request and a job apply their transaction once', async () => {
-  const [prefix, a] = newKeys();
-  const queue = randomUUID();
-  const stop = new AbortController();
-  const order = (tx) => (tx.enqueue(queue, a), 'ordered');
-  for (const body of [order, assert.fail]) {
-    assert.equal(await trivet.transaction(body, { once: { prefix, key: 'r' } }), 'ordered');
-  }
-  const results = [];
-  const handle = async (job) => {
-    stop.abort();
-    const increment = async (tx) => {
-      const old = await tx.get(job.value);
-      if (!old) await trivet.put(a, 10);
-      tx.put(job.value, (old?.value ?? 0) + 1);
-      return old?.value;
-    };
-    results.push(await job.done(increment), await job.done(increment).catch(({ code }) => code));
-  };
-  await trivet.work(queue, handle, { signal: stop.signal });
-  assert.deepEqual([results, await valuesOf([a])], [[10, 'job_lost'], [11]]);
 });
