@@ -58,7 +58,7 @@ func TestIndexCanBeBuiltQueriedAndDeleted(t *testing.T) {
 	d.expect("POST /v1/indexes/price/query", `{"in":["book","pen"],"start":1000,"offset":499,"count":true}`, 200, `[{"key":"items/1499"…"count":500}`)
 	d.expect("POST /v1/indexes/price/query", `{"in":[],"count":true}`, 200, `"items":[],"count":0}`)
 	d.expect("POST /v1/indexes/price/query", `{"count":true,"limit":0}`, 200, `"items":[],"count":1500}`)
-	d.expect("POST /v1/indexes/price/query", `{"limit":0}`, 200, `items/0999`)
+	d.expect("POST /v1/indexes/price/query", `{"limit":0}`, 400, "0 together with count")
 	d.expect("POST /v1/indexes/price/query", `{"in":[`+strings.Repeat(`"",`, 1000)+`""]}`, 400, "maximum of 1000")
 
 	var binary trivetpb.RangePage
@@ -143,6 +143,6 @@ func TestIndexReportSuggestsTheEachFlagForAnArrayField(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.node.put(t, "users/1", `{"email":["a@x"]}`)
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, "failed")
-	require.NotContains(t, d.expect("GET /v1/indexes/email", "", 200, "failed").body, "--each", "the error is replicated state")
+	d.expect("GET /v1/indexes/email", "", 200, `failed…must be a string…--each…trivet index report email`)
 	d.expect("GET /v1/indexes/email/report", "", 200, `must be a string…--each`)
 }
