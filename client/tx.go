@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -232,8 +233,28 @@ func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 		opts = append(opts, GuardOption{g})
 	}
 	result, err := txn.Commit(tx.ctx, opts...)
-	if e, ok := err.(*Error); ok && e.ticket != nil {
-		e.ticket.markAsUpdate()
+	if e, ok := err.(*Error); ok {
+		if e.ticket != nil {
+			e.ticket.markAsUpdate()
+		}
+		nameSubject(e, ops)
 	}
 	return result, err
+}
+
+// nameSubject makes the error of a commit name the key or the queue of a write, instead of its position in a list
+// that the caller has not written.
+func nameSubject(e *Error, ops []Op) {
+	position, rest, _ := strings.Cut(e.Detail, ": ")
+	var i int
+	if _, err := fmt.Sscanf(position+":", "then[%d]:", &i); err != nil || i < 0 || i >= len(ops) {
+		return
+	}
+	switch op := &ops[i]; {
+	case op.kind == opEnqueue || op.kind == opJob:
+		_, queue, _ := strings.Cut(strings.TrimSuffix(op.keys.start, "/"), "/")
+		e.Detail = "queue " + quoteShort(queue) + ": " + rest
+	case op.key != "":
+		e.Detail = "key " + quoteShort(op.key) + ": " + rest
+	}
 }

@@ -36,6 +36,9 @@ go-list-revision:
   reason: >-
     Go reads all pages of a listing at the revision of the first, unless it has the option After. The other clients read
     each page at the current revision, unless the listing names one, so that a slow loop never fails with compacted.
+go-last-option:
+  clients: [go]
+  reason: Go's options are ordered, so the last one that sets an expiry wins. Named arguments have no order.
 go-empty-key:
   clients: [go]
   reason: >-

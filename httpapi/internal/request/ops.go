@@ -159,7 +159,7 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 	if text != "" {
 		d.Pos = at
 		d.SkipSpace()
-		return nil, &strictjson.Error{Pos: d.Pos, Text: text}
+		return nil, d.Fail("%s", text)
 	}
 	if into != nil {
 		into.Guards, into.Seq = v.guards, v.seq

@@ -180,7 +180,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	if text != "" {
 		d.Pos = at
 		d.SkipSpace()
-		return nil, &strictjson.Error{Pos: d.Pos, Text: text}
+		return nil, d.Fail("%s", text)
 	}
 	return cmp, nil
 }

@@ -116,6 +116,26 @@
     - {put: [$id, 1], with: {ttl_pauses: true}, refused: ttl_pauses.*ttl}
     - {get: [$id], returns: null}
 
+- rule: a put either keeps its TTL or sets one
+  differs: go-last-option
+  steps:
+    - each: {expiry: [{keep_ttl: true, ttl: 60}, {keep_ttl: true, expires_at: !time "2100-01-01T00:00:00Z"}]}
+      all:
+        - {put: [$id, 1], with: $expiry, refused: keep_ttl}
+        - {transaction: [], function: [{tx.put: [$id, 1], with: $expiry, refused: keep_ttl}], refused: keep_ttl}
+
+- rule: a number that is out of range is refused by its name
+  differs: go-types
+  steps:
+    - {each: {delta: [9223372036854775808, -9223372036854775809]}, add: [$id, $delta], refused: delta}
+    - {each: {delta: [9223372036854775807, -9223372036854775808]}, add: [$id, $delta]}
+    - {put: [$id, 1], with: {if_revision: 9223372036854775808}, refused: if_revision}
+    - {each: {after: [-5, .nan, 1.5]}, watch: [], with: {key: $id, after: $after}, refused: after}
+    - {put: [$id, 1], as: first}
+    - {put: [$id, 2]}
+    - {watch: [], with: {key: $id, after: "+$first.revision"}, as: watch}
+    - {watch.next: [], returns: {events: [{value: 2}]}}
+
 - rule: a delay that is not positive has already passed
   steps:
     - {each: {delay: [0, -1]}, enqueue: [$id, 1], with: {delay: $delay}}

@@ -166,6 +166,18 @@
       refused: delta
     - *nothing
 
+- rule: the error of a commit names the key or the queue of the write that has failed
+  steps:
+    - transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.add: [$id/stock, -1], with: {min: 0}}]
+      fails: {code: out_of_bounds, message: !match 'out_of_bounds: key "$id/stock": '}
+    - transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.patch: [$id/missing, {a: 1}]}]
+      fails: {code: key_not_found, message: !match 'key_not_found: key "$id/missing": '}
+    - transaction: []
+      function: [{tx.enqueue: [$id, 1], with: {replace: true}}]
+      refused: 'queue "$id": .*replace'
+
 - rule: a tx ends with its function
   steps:
     - {transaction: [], function: [{value: [$tx], as: ended}]}

@@ -10,29 +10,33 @@ from typing import Any
 from ._errors import TrivetError
 from ._values import escape
 
-_INTEGER = re.compile(r"[-+]?[0-9]+")
+_INTEGER = re.compile(r"[-+]?[0-9]{1,20}")
 
 
 def _invalid(name: str, expected: str, value: object) -> TrivetError:
     return TrivetError({"code": "bad_request", "status": 400, "detail": f"{name} must be {expected}, not {value!r}"})
 
 
-def _is_integer(value: object) -> bool:
-    return type(value) is not bool and (isinstance(value, int) or bool(_INTEGER.fullmatch(str(value))))
+def _check(named: Mapping[str, Any], expected: str, least: int, most: int) -> None:
+    for name, value in named.items():
+        is_integer = type(value) is not bool and (isinstance(value, int) or _INTEGER.fullmatch(str(value)))
+        if value is not None and not (is_integer and least <= int(value) <= most):
+            raise _invalid(name, expected, value)
 
 
 def check_integers(**named: object) -> None:
     """Checks the arguments that are not None."""
-    for name, value in named.items():
-        if value is not None and not _is_integer(value):
-            raise _invalid(name, "an integer", value)
+    _check(named, "an integer of at most 64 bits", -(2**63), 2**63 - 1)
 
 
-def check_naturals(**named: Any) -> None:
+def check_naturals(**named: object) -> None:
     """Checks the arguments that are not None."""
-    for name, value in named.items():
-        if value is not None and not (_is_integer(value) and int(value) >= 0):
-            raise _invalid(name, "an integer that is not negative", value)
+    _check(named, "an integer from 0 to 2**53 - 1", 0, 2**53 - 1)
+
+
+def check_expiry(keep_ttl: bool, ttl: object, expires_at: object) -> None:
+    if keep_ttl and not (ttl is None and expires_at is None):
+        raise _invalid("keep_ttl", "False beside ttl or expires_at", keep_ttl)
 
 
 def patch_fields(patch: Mapping[str, object]) -> dict[str, object]:

@@ -1,6 +1,5 @@
 """The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
 
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
@@ -17,7 +16,7 @@ Fetched = tuple[list[Item], str | None]  # a page, and where the next one starts
 
 class Pages:
     def __init__(self, fetch: Callable[[str | None, int], Awaitable[Fetched]], after: str | None, limit: int | None) -> None:
-        limit = None if limit == math.inf else limit
+        limit = None if isinstance(limit, int | float) and limit >= 2**53 else limit
         check_naturals(limit=limit)
         self._fetch, self._after, self._left = fetch, after, limit
         self._context: Callable[[], AbstractContextManager[None]] = nullcontext

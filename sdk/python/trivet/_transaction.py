@@ -1,6 +1,8 @@
 """Runs a function as a serializable transaction, with optimistic concurrency control. Updates and jobs build on this."""
 
+import json
 import random
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -14,12 +16,22 @@ from ._operation import TXN
 from ._read_turn import ReadTurn
 from ._turns import Turn
 from ._tx_state import TxState
-from ._values import Duration
+from ._values import Duration, key_of
 from ._writes import Fields, key_field
 
 LONGEST_PAUSE = 1.0
 _RUNNING = ContextVar("running", default=False)  # a nested transaction takes no turn, which its caller may hold
 _CONFLICT = object()
+_FAILED_WRITE = re.compile(r"then\[(\d+)\](?:: |\.)(.*)", re.DOTALL)
+
+
+def _name_subject(error: TrivetError, writes: Sequence[Any]) -> None:
+    """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
+    failed = _FAILED_WRITE.match(error.problem.get("detail") or "")
+    write = writes[int(failed[1])] if failed and int(failed[1]) < len(writes) else None
+    if failed and isinstance(write, dict) and write.keys() & {"key", "key64", "queue"}:
+        kind, name = ("queue", str(write["queue"])) if "queue" in write else ("key", key_of(write))
+        error.problem["detail"] = f"{kind} {json.dumps(name)}: {failed[2]}"
 
 
 @dataclass
@@ -96,6 +108,8 @@ class Transaction:
                 and (stored := (await state.fetch([record.key]))[0])
             ):
                 return record.replay(stored)
+            if not state.api.secret_keys:
+                _name_subject(error, then)
             raise
         return result if committed["succeeded"] else _CONFLICT
 

@@ -7,6 +7,7 @@ import threading
 from time import monotonic
 
 from ._api import Api, Parameters, target
+from ._arguments import check_naturals
 from ._attempt import Attempt, Call
 from ._errors import TrivetError, log
 from ._http import Response
@@ -54,6 +55,8 @@ class _BaseWatch:
     def __init__(self, api: Api, key: str | None, prefix: str | None, after: int | None) -> None:
         if (key is None) == (prefix is None):
             raise ValueError("a watch needs either a key or a prefix")
+        check_naturals(after=after)
+        after = None if after is None else int(after)
         self._api, self._key, self._prefix, self._after = api, key, prefix, after
         self._closed = False
         self._reading = threading.Lock()  # guards the fields below; nobody waits for it

@@ -4,7 +4,7 @@ from base64 import b64encode
 from datetime import datetime
 from typing import Any
 
-from ._arguments import check_integers
+from ._arguments import check_expiry, check_integers
 from ._conditions import OMITTED, given
 from ._errors import TrivetError
 from ._values import Duration, duration, in_seconds, present, timestamp
@@ -19,7 +19,7 @@ def key_field(key: str) -> Fields:
 
 
 def _ttl(ttl: Duration | None) -> str | None:
-    # In a transaction, the member would name an operation that the caller has not written.
+    # An update sends its TTL only if its key is missing, so the member cannot check this.
     if ttl is not None and in_seconds(ttl, "ttl") <= 0:
         raise TrivetError({"code": "bad_request", "status": 400, "detail": f"ttl must be positive, not {ttl}"})
     return duration(ttl)
@@ -36,6 +36,7 @@ def put_fields(
         ttl_pauses and ttl is None
     ):  # an update sends its TTL only if its key is missing, so the member cannot check this
         raise TypeError("ttl_pauses needs a ttl")
+    check_expiry(keep_ttl, ttl, expires_at)
     return present(
         ttl=_ttl(ttl),
         ttl_pauses=ttl_pauses or None,

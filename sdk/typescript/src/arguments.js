@@ -8,15 +8,21 @@ import { TrivetError } from './errors.js';
 const invalid = (name, expected, value) =>
   new TrivetError({ code: 'bad_request', status: 400, detail: `${name} must be ${expected}, not ${inspect(value)}` });
 
-/** @param {unknown} value */
-const isInteger = (value) =>
-  Number.isSafeInteger(value) || (typeof value !== 'object' && /^[-+]?\d+$/.test(String(value)));
+/** @type {(value: unknown, least: bigint, most: bigint) => boolean} */
+function isInteger(value, least, most) {
+  if (typeof value === 'object' || !/^[-+]?\d+$/.test(String(value))) return false;
+  const exact = BigInt(String(value));
+  return exact >= least && exact <= most;
+}
+
+const largestSum = 2n ** 63n - 1n;
+const largestRevision = BigInt(Number.MAX_SAFE_INTEGER);
 
 /** @typedef {[expected: string, accepts: (value: unknown) => boolean]} Type */
 /** @type {Type} */
-const integer = ['an integer', isInteger];
+const integer = ['an integer of at most 64 bits', (value) => isInteger(value, -largestSum - 1n, largestSum)];
 /** @type {Type} */
-const natural = ['an integer that is not negative', (value) => isInteger(value) && Number(value) >= 0];
+const natural = ['an integer from 0 to 2^53 - 1', (value) => isInteger(value, 0n, largestRevision)];
 /** @type {Type} */
 const date = ['a valid Date', (value) => types.isDate(value) && !Number.isNaN(value.getTime())];
 
@@ -29,7 +35,7 @@ const typesByName = new Map([
   ['revision', natural],
   ['offset', natural],
   ['maxAttempts', natural],
-  ['limit', [natural[0], (value) => value === Infinity || natural[1](value)]],
+  ['limit', [natural[0], (value) => Number(value) > largestRevision || natural[1](value)]],
   ['expiresAt', date],
   ['runAt', date],
 ]);
@@ -40,6 +46,19 @@ export function checkTypes(named) {
     const type = typesByName.get(name);
     if (type && value !== undefined && value !== null && !type[1](value)) throw invalid(name, type[0], value);
   }
+}
+
+/** Returns the revision after which a watch starts. @type {(after: unknown) => number | undefined} */
+export function revisionOf(after) {
+  if (after === undefined || after === null) return undefined;
+  if (!natural[1](after)) throw invalid('after', natural[0], after);
+  return Number(after);
+}
+
+/** @param {{keepTtl?: boolean, ttl?: unknown, expiresAt?: unknown}} options */
+export function checkExpiry({ keepTtl, ttl, expiresAt }) {
+  if (keepTtl && (ttl ?? expiresAt ?? undefined) !== undefined)
+    throw invalid('keepTtl', 'false beside ttl or expiresAt', keepTtl);
 }
 
 /** @param {unknown} patch */

@@ -1,6 +1,6 @@
 /** @import * as t from './types.js' */
 import { Api, apiProperty } from './api.js';
-import { checkPatch, checkTypes, nameSegment, requireExistingKey } from './arguments.js';
+import { checkPatch, checkTypes, nameSegment, requireExistingKey, revisionOf } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { Config } from './config.js';
 import { milliseconds } from './duration.js';
@@ -312,7 +312,7 @@ export class Trivet {
    */
   watch(options) {
     refuseUnknown('the options', options, 'key', 'prefix', 'after', 'signal', 'onError');
-    return watch(this.#api, withoutNulls(options));
+    return watch(this.#api, { ...withoutNulls(options), after: revisionOf(options.after) });
   }
 
   /**

@@ -2,7 +2,7 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { OnceRecord } from './once.js' */
 /** @import { Turn } from './turns.js' */
-/** @import { Txn, TxnResult } from './types.js' */
+/** @import { Op, Txn, TxnResult } from './types.js' */
 /**
  * @typedef {object} Plan
  * @property {readonly string[]} [keys] The keys that the function is known to read. They are read together beforehand,
@@ -89,12 +89,26 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
   try {
     return (await commit({ if: comparisons(state), then })).succeeded ? { result } : undefined;
   } catch (error) {
-    if (!record?.key || !hasCode(error, 'guard_failed')) throw error;
+    if (!record?.key || !hasCode(error, 'guard_failed')) throw withSubject(error, then);
     // A duplicate may have committed since the read, so the failure of this attempt is not yet the request's.
     const [duplicate] = await state.fetch([record.key]);
     if (!duplicate?.raw) throw error;
     return { result: /** @type {never} */ (record.replay(duplicate.raw)) };
   }
+}
+
+/**
+ * Makes the error of a commit name the key or the queue of a write, instead of its position in a list that the caller
+ * has not written.
+ * @type {(error: unknown, writes: Op[]) => unknown}
+ */
+function withSubject(error, writes) {
+  if (!(error instanceof TrivetError)) return error;
+  const [, position, rest] = /^then\[(\d+)\](?:: |\.)(.*)/s.exec(error.problem.detail ?? '') ?? [];
+  const { key, queue } = /** @type {{key?: string, queue?: string}} */ (writes[Number(position)] ?? {});
+  if (!key && !queue) return error;
+  const detail = `${key ? 'key' : 'queue'} ${JSON.stringify(key || queue)}: ${rest}`;
+  return new TrivetError({ ...error.problem, detail });
 }
 
 /** @param {TxState} state */

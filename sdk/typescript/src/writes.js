@@ -1,6 +1,6 @@
 // The fields of the writes that both a client and a transaction offer, so that their options mean the same in both.
 /** @import * as t from './types.js' */
-import { checkTypes } from './arguments.js';
+import { checkExpiry, checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
 import { duration } from './encoding.js';
@@ -13,7 +13,7 @@ export const enqueueOptions = ['delay', 'runAt', 'group', 'unique', 'replace'];
 
 /** Returns a TTL as the API expects it. @param {{ttl?: t.Duration}} options */
 function ttlOf({ ttl }) {
-  // In a transaction, the member would name an operation that the caller has not written.
+  // An update sends its TTL only if its key is missing, so the member cannot check this.
   if ((milliseconds('ttl', ttl) ?? 1) <= 0) {
     throw new TrivetError({ code: 'bad_request', status: 400, detail: `ttl must be positive, not ${ttl}` });
   }
@@ -21,13 +21,16 @@ function ttlOf({ ttl }) {
 }
 
 /** @param {t.TxPutOptions} options */
-export const putFields = (options) => ({
-  ttl: ttlOf(options),
-  ttl_pauses: options.ttlPauses || undefined,
-  expires_at: options.expiresAt?.toISOString(),
-  keep_lease: options.keepTtl || undefined,
-  evictable: options.evictable || undefined,
-});
+export function putFields(options) {
+  checkExpiry(options);
+  return {
+    ttl: ttlOf(options),
+    ttl_pauses: options.ttlPauses || undefined,
+    expires_at: options.expiresAt?.toISOString(),
+    keep_lease: options.keepTtl || undefined,
+    evictable: options.evictable || undefined,
+  };
+}
 
 /** @param {t.TxEnqueueOptions} options */
 export const enqueueFields = (options) => ({
