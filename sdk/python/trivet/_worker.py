@@ -45,7 +45,7 @@ class Worker:
         check_naturals(max_attempts=self.max_attempts)
         if not callable(self.handler):
             raise TypeError("the handler must be a function")
-        if not (isinstance(self.concurrency, int) and 1 <= self.concurrency <= 10_000):
+        if not 1 <= self.concurrency <= 10_000:
             raise ValueError("the concurrency must be between 1 and 10,000")
         if not (self.visibility >= 1 and self.job_timeout > 0 and self.grace >= 0 and 0 <= self.backoff <= self.max_backoff):
             raise ValueError("visibility must be at least 1, job_timeout positive, grace not negative, and backoff from 0 to max_backoff")
