@@ -14,6 +14,7 @@ from .. import _config
 from .._calls import Calls
 from .._client import AsyncClient
 from .._runtime import THREADS
+from .._tx import AsyncTx
 from .._values import Objects, duration
 
 LONGEST_TTL = 3650 * 86400
@@ -27,6 +28,7 @@ class _Blocking(Calls):
     """
 
     _runtime = THREADS
+    _tx_type = AsyncTx
 
 
 _clients: dict[tuple[object, ...], Calls] = {}
