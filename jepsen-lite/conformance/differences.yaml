@@ -49,6 +49,11 @@ go-short-times:
   reason: >-
     A time.Duration has a unit, so Go raises a short TTL or visibility timeout to a second. In the other clients, such a
     number is more likely to have the wrong unit. A JobTimeout of 0 is Go's way to write infinity.
+retries-until-the-timeout:
+  clients: [typescript, python, python-async]
+  reason: >-
+    Go gives up at once if a member's Retry-After exceeds the time that is left. The other clients retry by their own
+    backoff, so their last attempt can be in flight at the timeout, and its outcome is then unknown.
 python-cancellation:
   clients: [python, python-async]
   reason: >-

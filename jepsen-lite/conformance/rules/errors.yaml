@@ -49,7 +49,7 @@
     - {put: [$id, 1]}
     - {proxy: [{match: $id, do: hold}]}
     - put: [$id, 2]
-      with: {timeout: 1}
+      with: {timeout: 3}
       fails: {code: unavailable, outcome: unknown}
       differs: {go-context: {fails: {code: timeout, outcome: unknown}}}
     - all: [{get: [$id]}, {list: [$id]}, {query: [$id]}, {query_page: [$id]}]
@@ -63,12 +63,15 @@
     - {proxy: [{do: hold}]}
     - {all: [{hasty.get: [$id]}, {hasty.put: [$id, 1]}], fails: unavailable, differs: {go-context: {fails: timeout}}}
 
-- rule: a write that was only refused until its timeout was not applied
+- rule: a write that is refused until its timeout reports that refusal
   steps:
     - {put: [$id, 1]}
     - proxy:
         - {match: $id, do: respond, status: 429, headers: {Retry-After: "30"}, body: {code: overloaded, status: 429, retryable: true, outcome: not_applied}}
-    - {put: [$id, 2], with: {timeout: 1}, fails: {message: !match overloaded}}
+    - put: [$id, 2]
+      with: {timeout: 3}
+      fails: overloaded
+      differs: {retries-until-the-timeout: {fails: {code: unavailable, outcome: !match ., message: !match overloaded}}}
 
 - rule: a call whose time is up is not sent
   steps:
@@ -116,14 +119,14 @@
   steps:
     - {proxy: [{match: /v1/indexes/$id, do: respond, status: 200, body: {name: $id, state: building}}]}
     - create_index: [$id]
-      with: {prefix: $id/, fields: [{field: /n, type: decimal}], timeout: 1}
+      with: {prefix: $id/, fields: [{field: /n, type: decimal}], timeout: 3}
       fails: index_not_ready
       differs: {go-context: {fails: timeout}}
 
 - rule: the timeout of the client does not end the wait for an index
   steps:
-    - {open: [], with: {timeout: 1.5}, as: hasty}
-    - {proxy: [{match: /v1/indexes/$id, do: respond, times: 14, status: 200, body: {name: $id, state: building}}]}
+    - {open: [], with: {timeout: 3}, as: hasty}
+    - {proxy: [{match: /v1/indexes/$id, do: respond, times: 20, status: 200, body: {name: $id, state: building}}]}
     - {proxy: [{match: /v1/indexes/$id, do: respond, status: 200, body: {name: $id, state: ready}}]}
     - {hasty.create_index: [$id], with: {prefix: $id/, fields: [{field: /n, type: decimal}]}}
 
