@@ -61,7 +61,7 @@ func (m *limitsMember) requireAbandonedReadStops(g generator, name string) {
 		}()
 		leave()
 		m.node.onRead = nil
-		assert.LessOrEqual(m.t, c.steps, stepsOfOneOperation, "%s: steps after it was abandoned", name)
+		assert.LessOrEqual(m.t, c.asLong().steps, stepsOfOneOperation, "%s: steps after it was abandoned", name)
 		assert.LessOrEqual(m.t, failed, 1, "%s: writes after the client has left", name)
 	}
 }

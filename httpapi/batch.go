@@ -74,7 +74,7 @@ func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOption
 		return p
 	}
 	p = b.execute(c, freshness, mediaType)
-	c.summarizeIfSlow(req.Ops)
+	c.summarizeIfSlow(req.Ops...)
 	// A panic skips this, because another goroutine may still use the batch.
 	b.release()
 	return p

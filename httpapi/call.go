@@ -56,10 +56,6 @@ type call struct {
 	// id and guards come from the headers of a write; see identity.go.
 	id     request.Identity
 	guards []*trivetpb.Guard
-	// op is the request's single operation, if it has one, and batchWork describes a slow batch. Both are for the
-	// log of slow requests.
-	op        *trivetpb.Op
-	batchWork *workSummary
 
 	// revision is the value of Trivet-Revision; 0 means the current revision of the store.
 	revision uint64
@@ -74,12 +70,8 @@ type call struct {
 	// deadline expires after the request's ?timeout=; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
-	// sending is how long the chunks of the response have taken to send.
-	sending time.Duration
-	// cpu measures the CPU time of a large request. It is nil until the request's first step or chunk.
-	cpu *cpushare.Meter
-	// steps counts the calls of step.
-	steps int
+	// long is nil until the request takes its first step, sends a chunk, or turns out to be slow.
+	long *longCall
 	// conn is the request's connection. It is nil if the request did not arrive through this server's listener,
 	// as with Transport or a direct call of ServeHTTP.
 	conn *listen.Conn
@@ -88,6 +80,25 @@ type call struct {
 	fields []listen.Field
 	room   [14]listen.Field
 	values [13]string
+}
+
+// longCall has the fields that only a large or slow request needs.
+type longCall struct {
+	// cpu measures its CPU time, and steps counts the calls of step.
+	cpu   cpushare.Meter
+	steps int
+	// sending is how long the chunks of the response have taken to send.
+	sending time.Duration
+	// work describes its operations, if they were slow.
+	work workSummary
+}
+
+// asLong returns c.long, which it creates if necessary.
+func (c *call) asLong() *longCall {
+	if c.long == nil {
+		c.long = new(longCall)
+	}
+	return c.long
 }
 
 // begin starts the request's timeout, and returns a context that expires with it. Reading the body does not
@@ -110,7 +121,7 @@ func (c *call) outOfTime() bool {
 		return false
 	}
 	deadline, _ := c.deadline.Deadline()
-	return c.r.Context().Err() != nil || time.Since(deadline) >= c.sending
+	return c.r.Context().Err() != nil || time.Since(deadline) >= c.asLong().sending
 }
 
 // untilIsolated returns the context for a long wait. It is canceled once the member has been isolated from the
@@ -138,23 +149,18 @@ func (c *call) end() {
 
 // step lets other requests get their share of the CPU. A long computation calls it periodically.
 func (c *call) step() {
-	c.steps++
 	c.stopMeter()
+	c.asLong().steps++
 	c.startMeter()
 }
 
-func (c *call) startMeter() {
-	if c.cpu == nil {
-		c.cpu = new(cpushare.Meter)
-	}
-	c.cpu.Start()
-}
+func (c *call) startMeter() { c.asLong().cpu.Start() }
 
 // stopMeter stops measuring the request's CPU time, and may sleep so that other requests get their share. A
 // large request must call it before every wait.
 func (c *call) stopMeter() {
-	if c.cpu != nil {
-		c.cpu.Stop(c.srv.gate.CPU)
+	if c.long != nil {
+		c.long.cpu.Stop(c.srv.gate.CPU)
 	}
 }
 

@@ -67,7 +67,7 @@ func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb
 // authorizeAndPropose checks the caller's permission for a command, and proposes it. The command must already have
 // its guards and identity. It returns a problem if the check or the proposal fails, or if the result has one.
 func (c *call) authorizeAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
-	c.op = command.GetOp()
+	defer c.summarizeIfSlow(&trivetpb.BatchOp{Op: command.GetOp()})
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return nil, p
 	}

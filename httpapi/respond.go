@@ -185,7 +185,7 @@ func (d *document) flush() {
 	chunks, began := max(1, len(d.Buf.B)/encode.SpillBytes), time.Now()
 	d.c.setWriteDeadline(began.Add(time.Duration(chunks) * d.c.srv.cfg.WriteTimeout))
 	d.err = d.c.writeAtOnce(d.Buf.B)
-	d.c.sending += time.Since(began)
+	d.c.asLong().sending += time.Since(began)
 	d.Buf.B = d.Buf.B[:0]
 }
 

@@ -36,11 +36,7 @@ func (c *call) logSlow(t trace.SpanContext) {
 	if c.caller != nil {
 		attrs = append(attrs, "token", access.FormatID(c.caller.Id), "name", c.caller.Name)
 	}
-	work := c.batchWork
-	if work == nil {
-		work = newWorkSummary()
-		work.addOp(c.op)
-	}
+	work := &c.asLong().work
 	if c.resource != nil && len(work.queues) == 0 {
 		work.indexes.add(c.pathVariable("{index}"))
 		work.queues.add(c.pathVariable("{queue}"))
@@ -55,24 +51,22 @@ func (c *call) logSlow(t trace.SpanContext) {
 	c.srv.cfg.Logger.Warn("slow request", attrs...)
 }
 
-// summarizeIfSlow describes a batch that has been served, before its memory is reused.
-func (c *call) summarizeIfSlow(ops []*trivetpb.BatchOp) {
+// summarizeIfSlow describes the operations that the request has executed, before their memory is reused.
+func (c *call) summarizeIfSlow(ops ...*trivetpb.BatchOp) {
 	if !c.slowAfter(time.Since(c.start)) {
 		return
 	}
-	c.batchWork = newWorkSummary()
+	work := &c.asLong().work
 	for _, op := range ops {
-		if c.batchWork.addOp(op.Op); op.Query != nil {
-			c.batchWork.kinds.add("query")
-			c.batchWork.indexes.add(op.Query.Index)
+		if work.addOp(op.Op); op.Query != nil {
+			work.kinds.add("query")
+			work.indexes.add(op.Query.Index)
 		}
 	}
 }
 
 // workSummary counts the operations of a request by their kind, their index and their queue.
 type workSummary struct{ kinds, indexes, queues nameCounts }
-
-func newWorkSummary() *workSummary { return &workSummary{nameCounts{}, nameCounts{}, nameCounts{}} }
 
 // addOp counts an operation, which may be nil. A transaction counts with its checks and both of its branches.
 func (w *workSummary) addOp(op *trivetpb.Op) {
@@ -104,10 +98,14 @@ const (
 type nameCounts map[string]int
 
 // add counts a name, unless it is empty.
-func (n nameCounts) add(name string) {
-	if name != "" {
-		n[strings.Clone(name[:min(len(name), maxLoggedNameBytes)])]++
+func (n *nameCounts) add(name string) {
+	if name == "" {
+		return
 	}
+	if *n == nil {
+		*n = nameCounts{}
+	}
+	(*n)[strings.Clone(name[:min(len(name), maxLoggedNameBytes)])]++
 }
 
 // appendTo appends an attribute such as "get:12 put", unless there are no names.

@@ -55,7 +55,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 }
 
 func readTxn(c *call, op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetpb.Result, *trivetpb.Problem) {
-	c.op = op
+	defer c.summarizeIfSlow(&trivetpb.BatchOp{Op: op})
 	if p := c.mayDo(op); p != nil {
 		return nil, p
 	}
