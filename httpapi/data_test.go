@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -153,7 +154,7 @@ func TestMalformedDocumentAndQueueOperationsGet400(t *testing.T) {
 		`{"op":"enqueue","queue":"q","json":1,"delay":"11y"}`:                               "to 3650d",
 		`{"op":"ack","queue":"q","id":"i"}`:                                                 "receipt is missing",
 		`{"op":"retry","queue":"q","id":"i","receipt":"r"}`:                                 "receipt cannot be used",
-		`{"op":"receive","queue":"q"}`:                                                      "/receive",
+		`{"op":"receive","queue":"q","wait":"1s"}`:                                          "wait",
 		`{"op":"txn","if":[{"key":"k","target":"field","op":"=="}]}`:                        "JSON Pointer",
 		`{"op":"txn","if":[{"key":"k","target":"field","op":"==","field":"","value":"1"}]}`: "as json",
 		`{"op":"txn","if":[{"key":"k","target":"value","op":"==","field":"","value":"1"}]}`: "requires target field",
@@ -221,4 +222,24 @@ func TestRangeResumesAfterAGivenKey(t *testing.T) {
 	d.expect("GET /v1/kv?after=a&limit=1", "", 200, `"p/1"`).loosely(t, &first)
 	d.expect("GET /v1/kv?after=a&limit=1&cursor="+first.Next, "", 200, `"p/2/x"`)
 	d.expect("GET /v1/kv?after=a&count_only=true", "", 400, "")
+}
+
+func TestAReceiveInASessionTakesItsJobsOnce(t *testing.T) {
+	d := newDataServer(t, Config{})
+	for i := range 4 {
+		d.expect("POST /v1/queues/q/jobs", fmt.Sprintf(`{"json":%d}`, i), 201, "")
+	}
+	var opened struct{ Session uint64 }
+	d.expect("POST /v1/sessions", "", 201, "").loosely(t, &opened)
+	batch := fmt.Sprintf(`{"session":%d,"ops":[{"op":"receive","queue":"q","limit":2,"visibility":"1h","max_attempts":3,"skip_suspects":true,"seq":1}]}`, opened.Session)
+	header := func(seq int) string { return fmt.Sprintf("Trivet-Session: %d;seq=%d", opened.Session, seq) }
+	for range 2 {
+		d.expect("POST /v1/batch?values=json", batch, 200, `"jobs":[…"json":0…"json":1`)
+		d.expect("POST /v1/queues/q/receive?values=json", `{"limit":2}`, 200, `"jobs":[…"json":0…"json":1`, header(1))
+		d.expect("POST /v1/queues/q/receive?values=json", `{}`, 200, `"jobs":[…"json":2`, header(2))
+	}
+	d.expect("GET /v1/queues/q", "", 200, `"ready":1,"in_flight":3`)
+	d.expect("POST /v1/batch", `{"ops":[{"op":"receive","queue":"q","ordered":true}]}`, 200, `"jobs":[]`)
+	d.expect("POST /v1/queues/q/receive", `{"wait":"1s"}`, 400, "a receive that waits", header(3))
+	d.expect("POST /v1/txn", `{"then":[{"op":"receive","queue":"q"}]}`, 400, "a transaction cannot receive")
 }

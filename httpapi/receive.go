@@ -12,12 +12,21 @@ import (
 
 // receive serves POST /v1/queues/{queue}/receive. The request's timeout is in addition to its wait.
 func (s *Server) receive(c *call) *trivetpb.Problem {
-	if p := c.refuseIdentityAndGuards(); p != nil {
+	if c.id.Key != "" {
+		return request.Invalid("Idempotency-Key cannot be used with this call")
+	}
+	if p := c.refuseGuards(); p != nil {
 		return p
 	}
 	op, wait, p := request.Receive(c.pathVariable("{queue}"), c.readJSON)
 	if p != nil {
 		return p
+	}
+	if c.id.Session != 0 {
+		if wait > 0 { // a wait can take several commands
+			return request.Invalid("Trivet-Session cannot be used with a receive that waits")
+		}
+		return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: op}})
 	}
 	full := wait > 0 && !s.receiving.Take(c.name(), 1)
 	if full {

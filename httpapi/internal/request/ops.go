@@ -2,6 +2,7 @@ package request
 
 import (
 	"bytes"
+	"math"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/trivetpb"
@@ -66,6 +67,10 @@ const (
 	fieldReplace
 	fieldIndex
 	fieldQuery
+	fieldVisibility
+	fieldMaxAttempts
+	fieldOrdered
+	fieldSkipSuspects
 )
 
 var opFields = []string{
@@ -83,6 +88,7 @@ var opFields = []string{
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
 	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund", fieldUnique: "unique",
 	fieldReplace: "replace", fieldIndex: "index", fieldQuery: "query",
+	fieldVisibility: "visibility", fieldMaxAttempts: "max_attempts", fieldOrdered: "ordered", fieldSkipSuspects: "skip_suspects",
 }
 
 var (
@@ -115,6 +121,7 @@ var opForms = map[string]strictjson.FieldSet{
 	"extend":     jobFields | strictjson.Fields(fieldReceipt) | batchWriteFields,
 	"retry":      jobFields | batchWriteFields,
 	"delete_job": jobFields | strictjson.Fields(fieldUnique) | batchWriteFields,
+	"receive":    strictjson.Fields(fieldOp, fieldQueue, fieldLimit, fieldVisibility, fieldMaxAttempts, fieldOrdered, fieldSkipSuspects, fieldSeq),
 }
 
 // opValues holds the decoded fields of an operation, which may come in any order.
@@ -135,6 +142,8 @@ type opValues struct {
 	delayMS, runAtMS             uint64
 	dead, refund, replace        bool
 	index, query                 []byte
+	visibilityMS, maxAttempts    uint64
+	ordered, skipSuspects        bool
 	// ranged and txn are pointers, so that other kinds of operation do not pay for their size.
 	ranged *trivetpb.RangeOp
 	txn    *trivetpb.TxnOp
@@ -247,6 +256,14 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		v.dead, err = d.Bool()
 	case fieldRefund:
 		v.refund, err = d.Bool()
+	case fieldVisibility:
+		v.visibilityMS, err = d.duration(minTTL, maxTTL)
+	case fieldMaxAttempts:
+		v.maxAttempts, err = d.Uint(math.MaxUint32)
+	case fieldOrdered:
+		v.ordered, err = d.Bool()
+	case fieldSkipSuspects:
+		v.skipSuspects, err = d.Bool()
 	default:
 		v.bytes[place], err = d.bytes(place)
 	}
@@ -288,8 +305,8 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		return nil, "field op is missing"
 	}
 	form, ok := opForms[v.op]
-	if v.op == "receive" {
-		return nil, "op receive is not available here: use POST /v1/queues/{queue}/receive"
+	if v.op == "receive" && inTxn {
+		return nil, "a transaction cannot receive jobs: use a batch, or POST /v1/queues/{queue}/receive"
 	}
 	if !ok {
 		return nil, "unknown op " + strictjson.Shown(v.op)

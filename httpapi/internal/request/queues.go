@@ -32,6 +32,11 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 		job.Error = v.failure[:min(len(v.failure), store.MaxJobErrorBytes)]
 		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
 	}
+	if v.op == "receive" {
+		return &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{
+			Queue: v.queue, Limit: v.ranged.GetLimit(), VisibilityMs: v.visibilityMS, MaxAttempts: uint32(v.maxAttempts), Ordered: v.ordered, SkipSuspects: v.skipSuspects,
+		}}}, ""
+	}
 	value, wrong := v.value(seen)
 	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group, Unique: v.unique, Replace: v.replace}
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
