@@ -291,6 +291,34 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                 await burst(key)
             self.assertLessEqual(await burst(key), 16, key)
 
+    async def test_no_failure_of_the_batch_that_acknowledges_and_receives_costs_a_job_or_an_attempt(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply | None:
+            kinds.add(tuple(op["op"] for op in batch["ops"]))
+            if (fault := r.randrange(6)) == 0:
+                return defer(batch, forward, lambda _: r.randrange(2) == 0)
+            reply = forward()
+            return None if fault == 1 else (200, {}, b"not from a member") if fault == 2 else reply
+
+        def handle(job: Any) -> None:
+            seen.append((job.value, job.attempt))
+            if len(seen) >= 25:
+                stop.set()
+
+        for tasks in (False, True):
+            for options in ({}, {"concurrency": 4}, {"ordered": True}):
+                r, queue, stop, kinds, seen = random.Random(7), str(uuid.uuid4()), threading.Event(), set(), []
+                for i in range(30):
+                    self.direct.enqueue(queue, i)
+                if tasks:
+                    await self.client(on_batch).work(queue, handle, stop=stop, visibility=3600, **options)
+                else:
+                    with Client(self.proxy(on_batch), token="", timeout=60) as client:
+                        client.work(queue, handle, stop=stop, visibility=3600, **options)
+                rest = self.direct.request("POST", f"/v1/queues/{queue}/receive?values=json", body={"limit": 100})
+                seen += [(job["json"], job["attempt"]) for job in rest["jobs"]]
+                self.assertEqual(sorted(seen) if "concurrency" in options else seen, [(i, 1) for i in range(30)])
+                self.assertIn(("txn", "receive"), kinds)
+
 
 class StallTest(unittest.TestCase):
     def test_the_queue_serves_its_oldest_calls_although_busy_callers_keep_it_full(self) -> None:

@@ -1,6 +1,7 @@
 """Encodes requests, batches and queues them, and gives writes an identity."""
 
 import asyncio
+import contextlib
 import math
 import os
 import time
@@ -90,6 +91,35 @@ class Api:
         response = await self._call(method, path, query, body, **options)
         assert isinstance(response, Response)
         return response
+
+    async def together(self, writes: list[tuple[str, object, Operation]], stop: Callable[[], bool]) -> list[dict[str, Any] | TrivetError]:
+        """Posts writes, each given by its path, body and operation, in one batch. Returns the document or the error of each.
+
+        It continues until their outcomes are known or `stop` is true, even if its task is canceled.
+        """
+        if self.closed:
+            return [TrivetError(CLOSED.copy()) for _ in writes]
+        process, began = self.process, monotonic()
+        entries: list[Entry] = []
+        for path, body, operation in writes:
+            call = Call("POST", f"{path}?values=json", {"content-type": "application/json"}, encode(body), write=True, lasting=True)
+            call.stop = stop
+            self.hooks.trace(call)
+            entries.append(Entry(call, encode_operation(operation, None, call) or b"", Ticket(began, math.inf)))
+        if all(entry.operation for entry in entries):
+            with contextlib.suppress(asyncio.CancelledError):
+                await self._batcher(process, "writes").send_now(entries, process.writes.current())
+        outcomes: list[dict[str, Any] | TrivetError] = []
+        for entry in entries:
+            try:
+                if entry.problem:
+                    raise TrivetError(entry.problem)
+                outcome = entry.result or self.decode((await self._transmit(process, not entry.call.doubt, entry.call, math.inf)).content)
+            except TrivetError as error:
+                outcome = error
+            self.hooks.report(entry.call, began, outcome if isinstance(outcome, TrivetError) else None)
+            outcomes.append(outcome)
+        return outcomes
 
     async def _call(
         self,

@@ -50,6 +50,16 @@ class Batcher:
         likely = (self._crowded or gate.in_flight() >= FEW) if self._runtime.has_turns else not gate.has_room()
         return likely and self._limit > 1
 
+    async def send_now(self, entries: list[Entry], gate: Gate) -> None:
+        """Sends the calls of one caller in a batch of their own. Those without a result or a problem must then be sent alone."""
+        sender = _Sender(self, gate, Batch(monotonic(), self._decode))
+        for entry in entries:
+            sender.batch.join(entry)
+        try:
+            await sender._run()
+        finally:
+            sender._end()
+
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
         """Returns the call's result, or None if it must be sent alone."""
         ticket, sender = entry.ticket, self._open.get(gate)

@@ -31,6 +31,11 @@ class Source:
         """Reports whether this is a forked child of the worker's process. Tasks and greenlets survive a fork, but the jobs stay the parent's."""
         return os.getpid() != self._pid
 
+    def gives_up(self) -> Callable[[], bool]:
+        """Returns when to stop a call that begins now. An event loop that ends cancels the job and the worker in any order."""
+        earliest = monotonic() + EXIT_TIME
+        return lambda: self.ending.is_set() and monotonic() > earliest
+
 
 class BaseJob(Generic[E]):
     _tx_type: ClassVar[type[BaseTx]]
@@ -67,7 +72,7 @@ class BaseJob(Generic[E]):
 
     async def _commit(self, txn: dict[str, Any]) -> Any:
         source = self._source
-        body = txn | {"then": [*txn["then"], {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
+        body = txn | {"then": [*txn["then"], self._ack()]}
         try:
             self._acknowledging = True
             result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, operation=TXN, timeout=math.inf, stop=source.ending.is_set)
@@ -78,6 +83,18 @@ class BaseJob(Generic[E]):
             return result
         finally:
             self._acknowledging = self._ended
+
+    def _ack(self) -> dict[str, str]:
+        return {"op": "ack", "queue": self._source.queue, "id": self.id, "receipt": self._receipt}
+
+    async def _done_and_receive(self, wanted: object) -> tuple[TrivetError | None, list[dict[str, Any]]]:
+        """Acknowledges the job, and receives others in the same commit. Returns the error of the former, and the jobs of the latter."""
+        source, self._acknowledging = self._source, True
+        receive = (f"{source.path}/receive", wanted, ("receive", {"queue": source.queue}))
+        acknowledged, received = await source.api.together([("/v1/txn", {"then": [self._ack()]}, TXN), receive], source.gives_up())
+        error = acknowledged if isinstance(acknowledged, TrivetError) else None
+        self._acknowledging = self._ended = error is None
+        return error, [] if isinstance(received, TrivetError) else received["jobs"]  # the next poll reports an error, if it lasts
 
     def _interrupt(self) -> None:
         """Cancels the handler for a reason that is not the job's fault."""
@@ -99,11 +116,7 @@ class BaseJob(Generic[E]):
         if self._source.inherited:
             return
         ending, body = self._source.ending, present(receipt=self._receipt, **how)
-        timeout, earliest = EXIT_TIME if ending.is_set() else math.inf, monotonic() + EXIT_TIME
-
-        def stop() -> bool:  # an event loop that ends cancels the job and the worker in any order
-            return ending.is_set() and monotonic() > earliest
-
+        timeout, stop = EXIT_TIME if ending.is_set() else math.inf, self._source.gives_up()
         try:
             operation = ("nack", {"queue": self._source.queue, "id": self.id})
             await self._source.api.json("POST", f"{self._path}/nack", None, body, operation=operation, timeout=timeout, stop=stop)

@@ -3,7 +3,7 @@ import contextlib
 import math
 import random
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any
@@ -56,6 +56,7 @@ class Worker:
         self._receiving, self._handling, self._ending = runtime.event(), runtime.event(), runtime.event()
         self._source = Source(self.api, self.queue, self._ending)
         self._freed = runtime.event()  # wakes the receiver
+        self._polling = threading.Lock()  # held during a receive, and never waited for: each receive may bring a suspect
         self._mutex = threading.Lock()  # guards the four below; never held during a wait
         self._running: set[Job] = set()
         self._slots: set[Job] = set()  # the jobs that count toward the concurrency
@@ -113,17 +114,11 @@ class Worker:
     async def _receive_all(self) -> None:
         accepted, denied_since = False, math.inf
         while not self._stopping():
-            # One suspect runs at a time.
-            suspect, free = self._suspect, (1 if self.ordered else self.concurrency) - len(self._slots)
-            skip = suspect is not None and monotonic() - suspect._received <= self._isolation(suspect.attempt)
-            if free <= 0:
-                await self._pause()
-                continue
             try:
-                since = monotonic()
-                for job in await self._receive(free, skip):
-                    self._start(job, since)
-                accepted, denied_since = True, math.inf
+                if await self._poll():
+                    accepted, denied_since = True, math.inf
+                else:
+                    await self._pause()
             except TrivetError as error:
                 if self._stopping():
                     return
@@ -135,19 +130,53 @@ class Worker:
                 log.warning("queue %s: receiving jobs failed; retrying: %s", self.queue, error)
                 await self._runtime.wait(self._receiving, 0.5)
 
-    async def _receive(self, limit: int, skip: bool) -> list[Job]:
-        """A shutdown lets a receive run to its end, because jobs may be on their way."""
-        wait, path = 0.2 if skip else 1, f"{self._source.path}/receive"
-        body = present(limit=min(limit, 100), wait=duration(wait), visibility=duration(self.visibility))
-        body |= present(max_attempts=self.max_attempts or None, ordered=self.ordered or None, skip_suspects=skip or None)
-        query, unused = {"values": "json"}, self._unused
-        return self._jobs(await self.api.send("POST", path, query, body, wait=wait, timeout=5, repeatable=True, unused=unused))
+    @contextlib.contextmanager
+    def _turn_to_receive(self, leaving: Job | None = None) -> Iterator[dict[str, Any] | None]:
+        """Gives the fields of a receive, or None if no slot is free or another receive is in flight. One suspect runs at a time."""
+        if not self._polling.acquire(blocking=False):
+            yield None
+            return
+        try:
+            with self._mutex:
+                suspect, free = self._suspect, (1 if self.ordered else self.concurrency) - len(self._slots) + (leaving in self._slots)
+            skip = suspect is not None and monotonic() - suspect._received <= self._isolation(suspect.attempt)
+            wanted = present(limit=min(free, 100), visibility=duration(self.visibility), max_attempts=self.max_attempts or None)
+            yield wanted | present(ordered=self.ordered or None, skip_suspects=skip or None) if free > 0 else None
+        finally:
+            self._polling.release()
+
+    async def _poll(self) -> bool:
+        """Starts the next jobs, and reports whether it could ask for any. A shutdown lets it run to its end, because jobs may be on their way."""
+        with self._turn_to_receive() as wanted:
+            if not wanted:
+                return False
+            wait, path, since = 0.2 if "skip_suspects" in wanted else 1, f"{self._source.path}/receive", monotonic()
+            query, body = {"values": "json"}, wanted | {"wait": duration(wait)}
+            response = await self.api.send("POST", path, query, body, wait=wait, timeout=5, repeatable=True, unused=self._unused)
+            for job in self._jobs(response):
+                self._start(job, since)
+            return True
+
+    async def _acknowledge(self, job: Job) -> None:
+        """Unless another receive is in flight, the same commit receives the next jobs, which start once the acknowledgment has ended."""
+        with self._turn_to_receive(job) as wanted:
+            if wanted and not self._stopping():
+                since = monotonic()
+                error, received = await job._done_and_receive(wanted)
+                with self._mutex:
+                    self._slots.discard(job)
+                for raw in received:
+                    self._start(self.job_type(self._source, raw), since)
+                if error:
+                    raise error
+                return
+        await job._done(())
 
     def _jobs(self, response: Response) -> list[Job]:
         return [self.job_type(self._source, raw) for raw in self.api.decode(response.content)["jobs"]]
 
     def _unused(self, response: Response) -> None:
-        """Returns the jobs of a receive that was canceled or lost a race. It has no identity, so each attempt takes other jobs."""
+        """Returns the jobs of a receive that was canceled or lost a race. One that waits has no identity, so each attempt takes other jobs."""
 
         async def refund() -> None:
             try:
@@ -223,7 +252,7 @@ class Worker:
             return
         if error is None and not job._ended:
             try:
-                await job._done(())
+                await self._acknowledge(job)
             except TrivetError as failure:
                 error = failure
         if error is None:

@@ -4,7 +4,8 @@
 /** @import { OpResult, RequestOptions } from './types.js' */
 /**
  * @typedef {object} Operation What a request is as an operation of a batch. Its other fields are those of the request.
- * @property {'get' | 'put' | 'patch' | 'delete' | 'add' | 'txn' | 'enqueue' | 'nack' | 'query'} [op]
+ * @property {boolean} [together] Another call follows in the same turn of the event loop, or has preceded it.
+ * @property {'get' | 'put' | 'patch' | 'delete' | 'add' | 'txn' | 'enqueue' | 'nack' | 'receive' | 'query'} [op]
  * @property {string} [subject] The key, queue or index in the path.
  * @property {string} [id] The job in the path.
  * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
@@ -103,7 +104,7 @@ export class Api {
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
     const batcher = write ? this.#batchers.writes : options.op === 'query' ? this.#batchers.queries : this.#batchers.reads;
-    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, batcher.gathers() ? operationOf(call, options) : undefined, began), write));
+    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, options.together || batcher.gathers() ? operationOf(call, options) : undefined, began), write));
   }
 
   /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */

@@ -11,7 +11,7 @@ const ownership = /^([\w.-]+)\/(0|[1-9]\d*)=([1-9]\d*)$/;
 const sampled = /[13579bdf]$/;
 
 /** @type {Record<string, string>} */
-const subjects = { enqueue: 'queue', nack: 'queue', query: 'index' };
+const subjects = { enqueue: 'queue', nack: 'queue', receive: 'queue', query: 'index' };
 
 /**
  * Returns the operation's JSON without its closing brace, or undefined if the call needs a request of its own.

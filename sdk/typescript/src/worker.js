@@ -41,6 +41,8 @@ export class Worker {
   /** The job that may crash the process, and when it started. @type {{delivery: Delivery, since: number} | undefined} */
   #suspect;
   #bell = new Bell();
+  /** Set while a receive is in flight. There is only one at a time, because each may bring a suspect. */
+  #polling = false;
 
   /**
    * @param {Api} api
@@ -85,7 +87,7 @@ export class Worker {
     } finally {
       stop();
       signal?.removeEventListener('abort', stop);
-      await Promise.all(this.#running);
+      while (this.#running.size > 0) await Promise.all(this.#running); // an acknowledgment may bring further jobs
       this.#ending.abort();
     }
   }
@@ -94,15 +96,12 @@ export class Worker {
     const { concurrency, onError } = this.options, stop = this.#receiving.signal;
     let accepted = false, deniedSince = Infinity;
     while (!stop.aborted) {
-      // One suspect runs at a time.
-      if (this.#suspect && now() - this.#suspect.since > this.#isolation(this.#suspect.delivery)) this.#suspect = undefined;
-      if (this.#slots.size >= concurrency) {
+      if (this.#slots.size >= concurrency || this.#polling) {
         await this.#bell.wait(100);
         continue;
       }
       try {
-        const since = now();
-        for (const delivery of await this.#receive(this.#suspect !== undefined)) this.#start(delivery, since);
+        await this.#poll();
         [accepted, deniedSince] = [true, Infinity];
       } catch (error) {
         if (stop.aborted) return;
@@ -121,20 +120,53 @@ export class Worker {
     return maxAttempts > 0 && attempt >= maxAttempts ? Infinity : Math.max(visibility, leastIsolation) * 2 ** Math.max(attempt - 3, 0);
   }
 
-  /** A shutdown lets a receive run to its end, because jobs may be on their way. @param {boolean} skip */
-  async #receive(skip) {
-    const { concurrency, visibility, maxAttempts, ordered } = this.options, wait = skip ? 200 : 1000;
+  /** Returns the fields of a receive for the free slots, and for that many more. One suspect runs at a time. */
+  #wanted(more = 0) {
+    const { concurrency, visibility, maxAttempts, ordered } = this.options;
+    if (this.#suspect && now() - this.#suspect.since > this.#isolation(this.#suspect.delivery)) this.#suspect = undefined;
+    return {
+      limit: Math.min(concurrency - this.#slots.size + more, 100), visibility: duration(visibility),
+      max_attempts: maxAttempts || undefined, ordered: ordered || undefined, skip_suspects: this.#suspect && true,
+    };
+  }
+
+  /** Starts the next jobs. A shutdown lets it run to its end, because jobs may be on their way. */
+  async #poll() {
+    const since = now(), wanted = this.#wanted(), wait = wanted.skip_suspects ? 200 : 1000;
     const jobsOf = (/** @type {Buffer} */ body) => /** @type {{jobs: Delivery[]}} */ (parse(body.toString())).jobs;
-    const { body } = await this.api.send('POST', `${this.path}/receive`, {
-      query: { values: 'json' }, wait, timeout: 5000, repeatable: true,
-      body: {
-        limit: Math.min(concurrency - this.#slots.size, 100), wait: duration(wait), visibility: duration(visibility),
-        max_attempts: maxAttempts || undefined, ordered: ordered || undefined, skip_suspects: skip || undefined,
-      },
-      // A receive has no identity, so a rival attempt takes other jobs.
-      unused: (attempt) => { for (const delivery of jobsOf(attempt.body)) void this.#release(delivery, { refund: true }).catch(() => {}); },
+    this.#polling = true;
+    try {
+      const { body } = await this.api.send('POST', `${this.path}/receive`, {
+        query: { values: 'json' }, wait, timeout: 5000, repeatable: true, body: { ...wanted, wait: duration(wait) },
+        // A receive that waits has no identity, so a rival attempt takes other jobs.
+        unused: (attempt) => { for (const delivery of jobsOf(attempt.body)) void this.#release(delivery, { refund: true }).catch(() => {}); },
+      });
+      for (const delivery of jobsOf(body)) this.#start(delivery, since);
+    } finally {
+      this.#polling = false;
+    }
+  }
+
+  /**
+   * Acknowledges a job whose handler has returned. Unless another receive is in flight, the same commit receives the next
+   * jobs, which start once the acknowledgment has ended. That receive has an identity, so it is retried until its outcome is known.
+   * @type {(delivery: Delivery, acknowledge: (together: boolean) => Promise<unknown>) => Promise<unknown>}
+   */
+  async #finish(delivery, acknowledge) {
+    if (this.#polling || this.#receiving.signal.aborted || this.#slots.size > this.options.concurrency || !this.#slots.has(delivery)) return acknowledge(false);
+    this.#polling = true;
+    const since = now(), acknowledged = acknowledge(true);
+    /** @type {() => Promise<{jobs: Delivery[]}>} */
+    const receive = async () => this.api.operate('POST', `${this.path}/receive`, {
+      op: 'receive', subject: this.queue, together: true, query: { values: 'json' }, body: this.#wanted(1), timeout: Infinity, signal: this.#ending.signal,
     });
-    return jobsOf(body);
+    const [, received] = await Promise.allSettled([acknowledged, receive()]);
+    this.#polling = false;
+    this.#slots.delete(delivery);
+    // The next poll reports an error, if it lasts.
+    if (received.status === 'fulfilled') for (const next of received.value.jobs) this.#start(next, since);
+    this.#bell.ring();
+    return acknowledged;
   }
 
   /** @type {(delivery: Delivery, how: object) => Promise<unknown>} */
@@ -182,12 +214,12 @@ export class Worker {
     /** @type {Promise<unknown> | undefined} */
     let pending;
     const limits = { timeout: Infinity, signal: this.#ending.signal };
-    const commit = async (/** @type {Txn} */ { then = [], ...txn }) => {
+    const commit = async (/** @type {Txn} */ { then = [], ...txn }, together = false) => {
       acknowledging = true;
       try {
         /** @type {TxnResult} */
         const result = await this.api.operate('POST', '/v1/txn', {
-          op: 'txn', query: { values: 'json' }, body: { ...txn, then: [...then, { op: 'ack', queue: this.queue, id, receipt }] }, ...limits,
+          op: 'txn', together, query: { values: 'json' }, body: { ...txn, then: [...then, { op: 'ack', queue: this.queue, id, receipt }] }, ...limits,
         });
         if (result.succeeded) ended = true;
         else cancel.signal.throwIfAborted(); // nothing else limits the conflicts
@@ -229,7 +261,7 @@ export class Worker {
       const canceled = cancel.signal.aborted; // the handler may have returned only because of that
       await pending; // a plain acknowledgment must not overtake operations that the handler did not await
       if (!ended && canceled) throw cancel.signal.reason;
-      if (!ended) await commit({});
+      if (!ended) await this.#finish(delivery, (together) => commit({}, together));
     } catch (error) {
       const refund = !started || (interrupted && !delayed) || hasCode(error, 'job_lost');
       if (started) onError(error, job);

@@ -277,3 +277,39 @@ test('after a stall, the queue serves its oldest calls although busy callers kee
   await Promise.resolve();
   assert.equal(served, 100);
 });
+
+test('a worker receives with its acknowledgment, and no failure of that batch costs a job or an attempt', async (t) => {
+  for (const options of [{}, { concurrency: 4 }, { ordered: true }]) {
+    const random = generator(7);
+    const queue = randomUUID();
+    const jobs = Array.from({ length: 30 }, (_, i) => i);
+    for (const i of jobs) await direct.enqueue(queue, i);
+    let pairs = 0;
+    const client = await proxied(t, async (batch, forward) => {
+      pairs += ['txn', 'receive'].every((kind) => batch.ops.some(({ op }) => op === kind));
+      const fault = random(6);
+      if (fault === 0) return defer(batch, forward, () => random(2) === 0);
+      const reply = await forward();
+      if (fault === 1) return undefined;
+      return fault === 2 ? { body: 'not from a member' } : reply;
+    });
+    const stop = new AbortController();
+    const seen = [];
+    let running = 0;
+    const handle = async ({ value, attempt }) => {
+      seen.push([value, attempt, ++running <= (options.concurrency ?? 1)]);
+      await setImmediate();
+      running--;
+      if (seen.length >= jobs.length - 5) stop.abort();
+    };
+    await client.work(queue, handle, { ...options, signal: stop.signal, visibility: '1h', onError: assert.fail });
+    const rest = await direct.request('POST', `/v1/queues/${queue}/receive?values=json`, { body: { limit: 100 } });
+    seen.push(...rest.jobs.map(({ json, attempt }) => [json, attempt, true]));
+    if (options.concurrency) seen.sort(([a], [b]) => a - b);
+    assert.deepEqual(
+      seen,
+      jobs.map((i) => [i, 1, true]),
+    );
+    assert.ok(pairs > 0);
+  }
+});
