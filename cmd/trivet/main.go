@@ -1,8 +1,8 @@
 // Command trivet is Trivet's server and command-line client.
 //
 // This package only assembles the command tree. The commands are in the packages under internal: serve, dev,
-// kvcmd, indexcmd, queuecmd, poolcmd, loadcmd, backupcmd, admincmd and benchcmd. They share cli (flags and
-// exit statuses), connect (cluster access) and proc (child processes).
+// kvcmd, indexcmd, queuecmd, poolcmd, loadcmd, migratecmd, backupcmd, admincmd and benchcmd. They share cli
+// (flags and exit statuses), connect (cluster access) and proc (child processes).
 //
 // # Rules
 //

@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,6 +23,7 @@ import (
 	"trivet/cmd/trivet/internal/indexcmd"
 	"trivet/cmd/trivet/internal/kvcmd"
 	"trivet/cmd/trivet/internal/loadcmd"
+	"trivet/cmd/trivet/internal/migratecmd"
 	"trivet/cmd/trivet/internal/poolcmd"
 	"trivet/cmd/trivet/internal/queuecmd"
 	"trivet/cmd/trivet/internal/serve"
@@ -97,9 +99,13 @@ This binary is both the server and the client. To get started:
 			return cli.CheckVariableNames(cmd, os.Environ(), connect.UsesDefaultEndpoints(cmd))
 		},
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && unknown.GetSpecifiedShortnames() != "" {
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		switch unknown, ok := errors.AsType[*pflag.NotExistError](err); {
+		case !ok:
+		case unknown.GetSpecifiedShortnames() != "":
 			return fmt.Errorf(`%w; put "--" before an argument that starts with "-"`, err)
+		case cmd.Name() == "load" && (strings.Contains(unknown.GetSpecifiedName(), "etcd") || unknown.GetSpecifiedName() == "once"):
+			return fmt.Errorf("%w; to move keys from or to etcd, use trivet migrate", err)
 		}
 		return err
 	})
@@ -110,7 +116,7 @@ This binary is both the server and the client. To get started:
 	addGroup(root, "Client commands", kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(),
 		kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), indexcmd.New(), kvcmd.NewWatch())
 	addGroup(root, "Jobs and coordination", queuecmd.New(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New())
-	addGroup(root, "Import and export", loadcmd.NewLoad(), loadcmd.NewExport())
+	addGroup(root, "Import and export", loadcmd.NewLoad(), loadcmd.NewExport(), migratecmd.New())
 	addGroup(root, "Health and performance", admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), benchcmd.New())
 	addGroup(root, "Administration", admincmd.NewCluster(), admincmd.NewCert(), admincmd.NewToken(), admincmd.NewQuota(), admincmd.NewUsage(), kvcmd.NewCompact())
 	addGroup(root, "Backup and recovery", backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), admincmd.NewRecover())

@@ -112,7 +112,7 @@ func (c *controlPlaneRun) migrate(ctx context.Context) error {
 		return c.restartAPIServer(ctx)
 	}
 	etcd := c.source.Credentials
-	cmd := c.store.Admin(ctx, "load", "--from-etcd", c.source.URLs(), "--etcd-ca", etcd.CA, "--etcd-cert", etcd.Cert, "--etcd-key", etcd.Key)
+	cmd := c.store.Admin(ctx, "migrate", "--from-etcd", c.source.URLs(), "--etcd-ca", etcd.CA, "--etcd-cert", etcd.Cert, "--etcd-key", etcd.Key)
 	load, err := harness.StartProcess(cmd, filepath.Join(c.dir, "load.log"))
 	if err != nil {
 		return err

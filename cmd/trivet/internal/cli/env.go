@@ -28,7 +28,7 @@ var clientCertFlags = []string{"client-cert", "client-key"}
 // writingCommands are the commands whose flags determine what is written. Except for connectionFlags, they
 // print each flag that is taken from the environment, because the variable may have been meant for another
 // command.
-var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load"}
+var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load", "migrate"}
 
 // noEnvAnnotation is the annotation of flags that have no environment variable.
 const noEnvAnnotation = "trivet_typed_only"

@@ -10,7 +10,7 @@ import (
 
 // longRunningCommands lists the commands that are long-running or report their own progress.
 var longRunningCommands = []string{
-	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "export", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
+	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "migrate", "export", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
 	"receive", "dead", "retry", "query",
 }
 

@@ -19,6 +19,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/connect/etcdclient"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 	"trivet/cmd/trivet/internal/loadcmd/rowfile"
@@ -124,7 +125,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 		return err
 	}
 	if l.rows == nil {
-		l.large = &largeValues{timeout: f.Timeout, dial: func(ctx context.Context) (*clientv3.Client, error) { return f.trivet(ctx, c) }}
+		l.large = &largeValues{timeout: f.Timeout, dial: func(ctx context.Context) (*clientv3.Client, error) { return etcdclient.Open(ctx, f.Flags, c) }}
 		defer l.large.close()
 	}
 	if !f.compare && !f.sync {
@@ -178,7 +179,7 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 
 func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, err error) {
 	l = &fileLoad{
-		prefix: f.prefix, overwrite: f.mergesFile(cmd), ifAbsent: f.ifAbsent, leased: f.leased, keepRevision: f.keepRevision,
+		prefix: f.prefix, overwrite: f.merge, ifAbsent: f.ifAbsent, leased: f.leased, keepRevision: f.keepRevision,
 		ttlPauses:   f.ttlPauses,
 		skipBadRows: f.rows.skipBadRows && !f.sync, skipLeased: f.rows.skipBadRows,
 		held: semaphore.NewWeighted(maxWaitingBytes),

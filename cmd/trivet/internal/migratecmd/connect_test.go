@@ -1,4 +1,4 @@
-package loadcmd
+package migratecmd
 
 import (
 	"crypto/tls"
@@ -30,7 +30,7 @@ func TestEtcdConnectionErrorsAreExplained(t *testing.T) {
 	trusting.RootCAs.AddCert(secured.Certificate())
 
 	diagnose := func(endpoint string, config *tls.Config) string {
-		return (&loadFlags{etcdConfig: config}).toEtcd().diagnose(t.Context(), endpoint)
+		return (&migrateFlags{etcdConfig: config}).toEtcd().diagnose(t.Context(), endpoint)
 	}
 	require.Empty(t, diagnose("unix:///etcd.socket", nil))
 	require.Empty(t, diagnose(plain.URL, nil))

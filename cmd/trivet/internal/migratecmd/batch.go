@@ -1,4 +1,4 @@
-package loadcmd
+package migratecmd
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package loadcmd
+package migratecmd
 
 import (
 	"cmp"
@@ -15,10 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/textfile"
 	"trivet/internal/tlsconn"
@@ -27,7 +25,7 @@ import (
 // This file connects to both clusters of a migration and diagnoses connection failures.
 
 // etcd connects to the cluster given by --from-etcd or --to-etcd.
-func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
+func (f *migrateFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	cfg := clientv3.Config{Endpoints: append(f.from, f.to...), DialTimeout: f.Timeout, Username: f.user, Logger: zap.NewNop()}
 	if !f.etcdTLS.Empty() || f.etcdTLS.TrustedCAFile != "" {
 		var err error
@@ -60,49 +58,21 @@ func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	return c, nil
 }
 
-// trivet connects to the etcd API of the cluster's healthy members.
-func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv3.Client, error) {
-	cluster, err := native.Cluster(ctx)
-	if err != nil {
-		return nil, err
-	}
-	cfg := clientv3.Config{DialTimeout: f.Timeout, TLS: f.TLS, Logger: zap.NewNop()}
-	for _, m := range cluster.Members {
-		if m.Etcd != "" && m.Healthy {
-			cfg.Endpoints = append(cfg.Endpoints, m.Etcd)
-		}
-	}
-	if len(cfg.Endpoints) == 0 {
-		return nil, cli.Failf(cli.ExitUsage, "no member serves the etcd API: start the members with --etcd HOST:PORT")
-	}
-	if f.SendsToken(cfg.Endpoints[0]) { // the first endpoint's scheme applies to all
-		cfg.DialOptions = []grpc.DialOption{grpc.WithPerRPCCredentials(tokenSource(f.CurrentToken))}
-	}
-	return clientv3.New(cfg)
-}
-
-// tokenSource authenticates each gRPC call with the current token, so that a migration outlasts a rotation.
-type tokenSource func() string
-
-func (token tokenSource) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{rpctypes.TokenFieldNameGRPC: token()}, nil
-}
-
-func (tokenSource) RequireTransportSecurity() bool { return false }
-
 // route holds a cluster's TLS configuration, which may be nil, and the names of the flags that set it.
 type route struct {
 	tls              *tls.Config
 	caFlag, certFlag string
 }
 
-func (f *loadFlags) toEtcd() route {
+func (f *migrateFlags) toEtcd() route {
 	return route{f.etcdConfig, "--etcd-ca", "--etcd-cert and --etcd-key"}
 }
-func (f *loadFlags) toTrivet() route { return route{f.TLS, "--ca", "--client-cert and --client-key"} }
+func (f *migrateFlags) toTrivet() route {
+	return route{f.TLS, "--ca", "--client-cert and --client-key"}
+}
 
 // fetchClusterID returns a cluster's ID, or an error with advice.
-func (f *loadFlags) fetchClusterID(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
+func (f *migrateFlags) fetchClusterID(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
 	one, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	r, err := c.Get(one, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // the user's permissions may be limited to the prefix

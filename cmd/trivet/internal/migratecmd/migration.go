@@ -1,4 +1,4 @@
-package loadcmd
+package migratecmd
 
 import (
 	"context"
@@ -13,7 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/cmd/trivet/internal/loadcmd/etcdcopy"
+	"trivet/cmd/trivet/internal/connect/etcdclient"
+	"trivet/cmd/trivet/internal/migratecmd/etcdcopy"
 	"trivet/store"
 )
 
@@ -26,20 +27,19 @@ const (
 	handOverTimeout = 5 * time.Minute
 )
 
-// migration is one run of load --from-etcd or --to-etcd.
+// migration is one run of trivet migrate.
 type migration struct {
 	copier   *etcdcopy.Copier
 	from, to string // the clusters' names in messages
 	once     bool
 	out      io.Writer
-	// advance raises the destination's revision. It is nil with --keep-revision or --to-etcd, and after the
-	// destination has refused to advance.
+	// advance raises the destination's revision. It is nil with --keep-revision.
 	advance func(ctx context.Context, atLeast uint64) (uint64, error)
 	// advancedTo is the revision that the latest successful advance returned.
 	advancedTo int64
 }
 
-func (f *loadFlags) migrate(cmd *cobra.Command) error {
+func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	etcd, err := f.etcd(cmd.Context())
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (f *loadFlags) migrate(cmd *cobra.Command) error {
 		return err
 	}
 	defer end()
-	trivet, err := f.trivet(ctx, native)
+	trivet, err := etcdclient.Open(ctx, f.Flags, native)
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,7 @@ func (m *migration) copy(ctx context.Context) error {
 }
 
 // advanceRevision advances the destination's revision past every revision that the source has issued, and
-// compacts its history, so that clients which resume from a source revision must resynchronize. If the
-// destination refuses, advanceRevision prints a warning and returns nil.
+// compacts its history, so that clients which resume from a source revision must resynchronize.
 func (m *migration) advanceRevision(ctx context.Context) error {
 	if m.advance == nil {
 		return nil
@@ -139,13 +138,8 @@ func (m *migration) advanceRevision(ctx context.Context) error {
 		return nil
 	}
 	revision, err := m.advance(ctx, uint64(source)+1)
-	if refusesAdvance(err) {
-		fmt.Fprintf(m.out, "warning: cannot advance the revision of %s, which requires admin permission and an upgraded cluster: %v\n", m.to, err)
-		m.advance = nil
-		return nil
-	}
 	if err != nil {
-		return cli.Failf(cli.ExitUnserved, "%w; run the command again, or skip this step with --keep-revision", err)
+		return cli.Failf(cli.ExitUnserved, "%w; watches that resume at a revision of %s would miss changes: run the command again with admin permission on a fully upgraded cluster, or %s", err, m.from, keepRevisionAdvice)
 	}
 	m.advancedTo = int64(revision)
 	fmt.Fprintf(m.out, "advanced the revision of %s to %d\n", m.to, revision)

@@ -1,10 +1,10 @@
-package loadcmd
+package migratecmd
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/loadcmd/etcdcopy"
+	"trivet/cmd/trivet/internal/migratecmd/etcdcopy"
 	"trivet/internal/trivetpb"
 	"trivet/trivettest"
 )
@@ -31,11 +31,10 @@ func (e *emptyEtcd) Get(context.Context, string, ...clientv3.OpOption) (*clientv
 }
 
 func TestMigrationKeepsTheDestinationRevisionAheadOfTheSource(t *testing.T) {
-	var out strings.Builder
 	var requested []uint64
 	var failure error
 	source := &emptyEtcd{}
-	m := &migration{copier: &etcdcopy.Copier{From: &clientv3.Client{KV: source}}, out: &out}
+	m := &migration{copier: &etcdcopy.Copier{From: &clientv3.Client{KV: source}}, out: io.Discard}
 	m.advance = func(_ context.Context, atLeast uint64) (uint64, error) {
 		requested = append(requested, atLeast)
 		return max(atLeast, 100), failure
@@ -46,20 +45,18 @@ func TestMigrationKeepsTheDestinationRevisionAheadOfTheSource(t *testing.T) {
 	require.Equal(t, []uint64{8, 101}, requested)
 
 	source.revision = 200
-	failure = &client.Error{Status: http.StatusServiceUnavailable, Outcome: client.NotApplied, Retryable: true}
-	require.ErrorIs(t, m.advanceRevision(t.Context()), failure)
 	for _, failure = range []error{
+		&client.Error{Status: http.StatusServiceUnavailable, Outcome: client.NotApplied, Retryable: true},
 		&client.Error{Status: http.StatusForbidden},
 		&client.Error{Status: http.StatusServiceUnavailable, Code: "upgrading", Retryable: true},
 	} {
-		out.Reset()
-		refused := *m
-		require.NoError(t, refused.advanceRevision(t.Context()))
-		require.Contains(t, out.String(), "warning: cannot advance the revision")
+		err := m.advanceRevision(t.Context())
+		require.ErrorIs(t, err, failure)
+		require.ErrorContains(t, err, "--keep-revision")
 	}
 }
 
-func TestLoadBatchSucceedsOnlyIfAppliedInOrder(t *testing.T) {
+func TestABatchSucceedsOnlyIfAppliedInOrder(t *testing.T) {
 	put := func(endpoint string, lease int64) error {
 		w := newBatchWriter(connect.Credentials{}, []string{endpoint}, time.Minute)
 		defer w.close()
