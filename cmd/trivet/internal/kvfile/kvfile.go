@@ -9,6 +9,8 @@ type Pair struct {
 	Lease uint64
 	// TTL is the key's time to live, or 0 if it has none.
 	TTL time.Duration
+	// TTLEnd is set if the input has a time, and TTL is what was left until then when the row was read.
+	TTLEnd time.Time
 	// RealTime is set if the TTL runs in real time. Otherwise it pauses.
 	RealTime bool
 	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set. A load ignores it beside a TTL

@@ -87,7 +87,11 @@ The output is complete only if the exit status is 0.`,
 			e.log.progress = cli.NewProgress(io.Discard, "")
 		}
 		defer e.log.progress.End()
-		defer e.drafts.discard()
+		defer func() {
+			if e.drafts != nil {
+				e.drafts.close()
+			}
+		}()
 		if err := e.findColumns(ctx, trimAll(*columns)); err != nil {
 			return cli.PartlyDone{Err: err, Done: "nothing was exported"}
 		}
@@ -106,7 +110,7 @@ type export struct {
 	// undated counts those keys in the latest pass.
 	undated int64
 	// drafts has the rows that findColumns has formatted, and scanned is the stream that it has read.
-	drafts  replay
+	drafts  *spool
 	scanned connect.Stream
 }
 
@@ -125,11 +129,11 @@ func (e *export) findColumns(ctx context.Context, selected []string) (err error)
 	if !scan {
 		return nil
 	}
-	e.drafts = newReplay(maxReplayBytes)
+	e.drafts = newOptionalSpool(maxOptionalBytes)
 	var draft []byte
 	e.scanned, err = e.pass(ctx, "scanned", func(p kvfile.Pair) (err error) {
 		draft, err = e.w.AppendDraft(draft[:0], e.w.Fields(p))
-		e.drafts.add(draft)
+		_, _ = e.drafts.add(draft) // writeRows reads the keys again after a failure
 		return err
 	})
 	if err != nil {
@@ -140,7 +144,7 @@ func (e *export) findColumns(ctx context.Context, selected []string) (err error)
 
 // writeRows writes the drafts if they were kept, and otherwise reads the keys.
 func (e *export) writeRows(ctx context.Context) (connect.Stream, error) {
-	if !e.drafts.rewind() {
+	if e.drafts == nil || e.drafts.flush() != nil {
 		e.w.Marked, e.w.Inexact = 0, 0
 		return e.pass(ctx, "exported", func(p kvfile.Pair) error { return e.w.Write(e.w.Fields(p)) })
 	}

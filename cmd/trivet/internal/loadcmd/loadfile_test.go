@@ -11,14 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
-	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 	"trivet/internal/testing/testports"
 	"trivet/store"
 	"trivet/trivettest"
@@ -35,7 +33,7 @@ func TestAFailedLoadCompletesItsWritesInFlight(t *testing.T) {
 			<-delayed
 			fmt.Fprint(file, strings.Repeat("k", store.MaxKeyBytes+1), ",1\n")
 		}()
-		status, said := connect.Explain(&cobra.Command{}, l.run(t.Context(), in, 0))
+		status, said := connect.Explain(&cobra.Command{}, writeUnchecked(t.Context(), l, in))
 		require.Equal(t, cli.ExitUsage, status, said)
 		require.Contains(t, said, "; 1 keys were loaded; ")
 	})
@@ -53,7 +51,7 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 			<-delayed
 			interrupt()
 		}()
-		status, said := connect.Explain(&cobra.Command{}, l.run(ctx, in, 0))
+		status, said := connect.Explain(&cobra.Command{}, writeUnchecked(ctx, l, in))
 		require.Equal(t, cli.ExitUnknown, status, said)
 		require.Contains(t, said, "; 0 keys were loaded, and 1 more may have been; the same command loads the rest")
 	})
@@ -72,11 +70,23 @@ func TestLoadFailsWithExitUnservedIfItsPermissionCheckGetsNoResponse(t *testing.
 	})
 }
 
+func newTestLoad(c *client.Client, o loadOptions, stderr io.Writer) *fileLoad {
+	return &fileLoad{loadOptions: o, c: c, log: &loadLog{name: "f", out: stderr, progress: cli.NewProgress(io.Discard, "")}}
+}
+
+// writeUnchecked makes only the second pass, as for a file that has changed since the first.
+func writeUnchecked(ctx context.Context, l *fileLoad, in io.Reader) error {
+	return l.newWriter(&checkedInput{rescan: func(ctx context.Context, v rowVisitor) error {
+		_, err := l.scan(ctx, in, v)
+		return err
+	}}).run(ctx)
+}
+
 // inMemoryLoad calls f with a cluster in virtual time.
 func inMemoryLoad(t *testing.T, f func(*testing.T, *trivettest.Cluster, *fileLoad)) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
-		f(t, cluster, &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")}})
+		f(t, cluster, newTestLoad(cluster.Client(), loadOptions{}, io.Discard))
 	})
 }
 
@@ -151,7 +161,7 @@ left out 2 that are invalid or duplicate
 
 func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 	var stderr strings.Builder
-	l := &fileLoad{rows: &rowfile.Options{}, ifAbsent: true, log: loadLog{name: "f", out: &stderr, progress: cli.NewProgress(io.Discard, "")}}
+	l := newTestLoad(nil, loadOptions{ifAbsent: true}, &stderr).newWriter(nil)
 	require.NoError(t, l.record(kvfile.Pair{Line: 7}, &client.Error{Code: "not_unique", Outcome: client.NotApplied}))
 	require.Equal(t, "trivet: f: line 7: not_unique\n", stderr.String())
 	require.Error(t, l.record(kvfile.Pair{Line: 8}, &client.Error{Code: "quota_exceeded", Outcome: client.NotApplied}))
@@ -159,7 +169,7 @@ func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 }
 
 func TestALoadStopsAndAsksToUpgradeAnOldCluster(t *testing.T) {
-	l := &fileLoad{rows: &rowfile.Options{}}
+	l := newTestLoad(nil, loadOptions{}, io.Discard).newWriter(nil)
 	err := l.record(kvfile.Pair{}, &client.Error{Code: "upgrading"})
 	require.Error(t, err)
 	_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))

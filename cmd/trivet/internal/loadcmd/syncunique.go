@@ -171,7 +171,7 @@ func (w *syncWriter) editsFor(group []*dependentPut) (all []*dependentPut, edits
 		}
 	}
 	for i, put := range all {
-		p, err := w.pairs.read(put.offset)
+		p, err := w.input.pairAt(put.offset)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -186,7 +186,7 @@ func (w *syncWriter) reportVacated(puts []*dependentPut) {
 			continue
 		}
 		w.deleted.Add(1)
-		if p, err := w.pairs.read(put.offset); err == nil { // the sync has failed already
+		if p, err := w.input.pairAt(put.offset); err == nil { // the sync has failed already
 			w.log.error(p.Line, fmt.Errorf("%.200q was deleted to free a unique value, and is missing until a sync writes this row", p.Key))
 		}
 	}

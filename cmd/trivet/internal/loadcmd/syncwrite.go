@@ -20,9 +20,10 @@ import (
 // since. It stores no progress: after an interruption, the next comparison finds what is left.
 type syncWriter struct {
 	*fileLoad
+	input *checkedInput
 	total int // the number of differences
-	// overtaken counts the keys that changed after they were compared.
-	written, deleted, overtaken atomic.Int64
+	// overtaken counts the keys that changed after they were compared, and unknown the edits whose outcome is unknown.
+	written, deleted, overtaken, rejected, unknown atomic.Int64
 
 	mu sync.Mutex // guards conflicting
 	// conflicting has the puts of the transactions that a unique index rejected; see syncunique.go.
@@ -61,7 +62,7 @@ func (w *syncWriter) inGroups(ctx context.Context, changes []change, concurrency
 	for len(changes) > 0 && failed.Err() == nil {
 		var group []edit
 		for bytes := int64(0); len(changes) > 0 && len(group) < groupRows && bytes < groupBytes; changes = changes[1:] {
-			p, err := w.pairs.read(changes[0].offset)
+			p, err := w.input.pairAt(changes[0].offset)
 			if err != nil {
 				return cmp.Or(calls.Wait(), err)
 			}
@@ -85,7 +86,7 @@ func (w *syncWriter) writeGroup(ctx context.Context, group []edit) error {
 		if applied = []bool{err == nil}; errors.Is(err, client.ErrConflict) {
 			err = nil
 		} else if errors.Is(err, client.ErrUnknown) {
-			w.count.unknown.Add(1)
+			w.unknown.Add(1)
 		}
 	}
 	switch {
@@ -124,7 +125,7 @@ func (w *syncWriter) commit(ctx context.Context, edits []edit) (applied []bool, 
 	}
 	res, err := w.c.Txn().Then(ops...).Commit(ctx)
 	if errors.Is(err, client.ErrUnknown) {
-		w.count.unknown.Add(int64(len(edits)))
+		w.unknown.Add(int64(len(edits)))
 	}
 	for _, r := range res.Results {
 		applied = append(applied, r.Txn.Succeeded)
@@ -145,6 +146,11 @@ func (w *syncWriter) countEdit(e edit, applied bool) {
 	w.log.progress.Show("applied %d of %d changes", w.written.Load()+w.deleted.Load(), w.total)
 }
 
+func (w *syncWriter) reject(p kvfile.Pair, err error) {
+	w.rejected.Add(1)
+	w.log.rejected(p.Line, err)
+}
+
 func (w *syncWriter) done() string {
 	return fmt.Sprintf("wrote %s and deleted %d", cli.Plural(w.written.Load(), "key"), w.deleted.Load())
 }
@@ -154,7 +160,7 @@ func (w *syncWriter) summarize(out io.Writer) error {
 	if _, err := fmt.Fprintln(out, w.done()); err != nil {
 		return cli.AfterWrite(err)
 	}
-	if rejected, overtaken := w.count.rejected.Load(), w.overtaken.Load(); rejected+overtaken > 0 {
+	if rejected, overtaken := w.rejected.Load(), w.overtaken.Load(); rejected+overtaken > 0 {
 		return cli.Failf(cli.ExitNo, "the prefix still differs from %s: the cluster rejected %s, and %s changed during the sync", w.log.name, cli.Plural(rejected, "row"), cli.Plural(overtaken, "key"))
 	}
 	return nil
@@ -163,7 +169,7 @@ func (w *syncWriter) summarize(out io.Writer) error {
 // stopped adds the exit status and the progress to the error that stopped the sync.
 func (w *syncWriter) stopped(err error) error {
 	status, done := cli.ExitUnserved, w.done()
-	if unknown := w.count.unknown.Load(); unknown > 0 {
+	if unknown := w.unknown.Load(); unknown > 0 {
 		status, done = cli.ExitUnknown, fmt.Sprintf("%s, and may have changed %d more", done, unknown)
 	}
 	return &cli.ExitError{Status: status, Err: cli.PartlyDone{Err: err, Done: done + "; the same command syncs the rest"}}

@@ -157,7 +157,7 @@ func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 			c.warn(c.rowLine, "set a fixed expiry time, which touch cannot renew: use --ttl-column "+TTLColumn+" to restart the TTL instead")
 			return nil
 		}
-		if row.TTL, row.Expired, err = c.ttl(text); err != nil {
+		if err := c.setTTL(row, text); err != nil {
 			return columnError(ttlColumn, value, err)
 		}
 		row.RealTime = row.TTL > 0 && (realTime || ttlColumn != TTLColumn)
@@ -249,26 +249,27 @@ func (c *converter) keyText(members []jsonobj.Member, name string) (string, erro
 	return text, nil
 }
 
-// ttl interprets a TTL or an expiry time.
-func (c *converter) ttl(text string) (ttl time.Duration, expired bool, err error) {
+// setTTL interprets a TTL, or the time at which it ends.
+func (c *converter) setTTL(row *Row, text string) error {
 	if text = strings.TrimSpace(text); text == "infinity" {
-		return 0, false, nil
+		return nil
 	}
-	expiry, err := c.parseTime(text, Time)
+	end, err := c.parseTime(text, Time)
 	if errors.Is(err, units.ErrNotATime) {
-		if ttl, err = kvfile.ParseTTL(text); err != nil && unixTime.MatchString(text) {
+		if row.TTL, err = kvfile.ParseTTL(text); err != nil && unixTime.MatchString(text) {
 			err = fmt.Errorf("%w: use --expiry-column for a Unix time", err)
 		}
-		return ttl, false, err
+		return err
 	}
 	if err != nil {
-		return 0, false, err
+		return err
 	}
-	if ttl = time.Until(expiry); ttl <= 0 {
-		return 0, true, nil
+	left := time.Until(end)
+	if row.Expired = left <= 0; !row.Expired {
+		row.TTLEnd = end
+		row.TTL, err = kvfile.RoundTTL(left)
 	}
-	ttl, err = kvfile.RoundTTL(max(ttl, kvfile.MinTTL))
-	return ttl, false, err
+	return err
 }
 
 // unixTime matches a time since September 2001 in seconds or milliseconds. A smaller number is more likely a TTL.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,7 +26,7 @@ import (
 // A job consists of several keys (see package queuekey). Workers and expiry would act on a partially written job,
 // so a load cannot write its keys one by one. Instead:
 //
-//   1. Payloads and settings are written with the other keys (loadpayload.go). Nothing acts on a payload alone.
+//   1. Payloads and settings are written with the other keys (payload.go). Nothing acts on a payload alone.
 //   2. The queue is listed. A job that already has a state keeps it: it may have run since an earlier load.
 //   3. Every other job gets its remaining keys in one transaction, in the order of delivery.
 //   4. Groups with blocked jobs are advanced, because the job that held the group may have finished before the
@@ -71,7 +72,7 @@ func needsExpiry(p kvfile.Pair) bool {
 	return ok && part.IsTimer() && (part != queuekey.Dead || p.Lease != 0)
 }
 
-// heldJob is a job of the input whose keys are held back until loadJobs writes them.
+// heldJob is a job of the input whose keys are held back until jobWriter.write writes them.
 type heldJob struct {
 	id string
 	// keys are the job's keys, except its payload.
@@ -99,20 +100,27 @@ func (j *heldJob) holdsGroup() bool { return j.group() != "" && queuekey.HoldsGr
 // heldQueues has the jobs of the input, by queue and ID.
 type heldQueues map[string]map[string]*heldJob
 
-// hold records p in queues if it is a key of a job, and reports whether p is held back for loadJobs. A payload
+// A jobWriter holds back the keys of jobs during a plain load, and writes them last.
+type jobWriter struct {
+	*fileLoad
+	count  *writeCounts
+	queues heldQueues
+}
+
+// hold records p in queues if it is a key of a job, and reports whether p is held back. A payload
 // is recorded, but not held back.
-func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
+func (w *jobWriter) hold(p kvfile.Pair) bool {
 	queue, part, id, ok := parseJobKey(p.Key)
 	if !ok || part != queuekey.Data && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a large value, so this is an ordinary key
 		return false
 	}
-	if queues[queue] == nil {
-		queues[queue] = map[string]*heldJob{}
+	if w.queues[queue] == nil {
+		w.queues[queue] = map[string]*heldJob{}
 	}
-	j := queues[queue][id]
+	j := w.queues[queue][id]
 	if j == nil {
 		j = &heldJob{id: id}
-		queues[queue][id] = j
+		w.queues[queue][id] = j
 	}
 	j.inInput.add(part)
 	switch earlier := slices.IndexFunc(j.keys, func(k heldKey) bool { return k.part == part }); {
@@ -120,11 +128,11 @@ func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
 		return false
 	case earlier < 0:
 		j.keys = append(j.keys, heldKey{p, part})
-	case l.ifAbsent:
-		l.count.kept.Add(1)
+	case w.ifAbsent:
+		w.count.kept.Add(1)
 	default:
 		j.keys[earlier].Pair = p
-		l.count.loaded.Add(1)
+		w.count.loaded.Add(1)
 	}
 	return true
 }
@@ -156,52 +164,109 @@ func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
 	return nil
 }
 
-// loadJobs writes the keys that were held back. All other keys must already have been written. After a failure,
+// write writes the keys that were held back. All other keys must already have been written. After a failure,
 // the transactions in flight still complete, so that they are counted.
-func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
-	l.dropRejectedJobs(queues)
-	l.endCanceledJobs(queues)
-	if err := l.advancePastJobs(ctx, queues); err != nil {
+func (w *jobWriter) write(ctx context.Context) error {
+	if err := w.advancePastJobs(ctx); err != nil {
 		return err
 	}
 	writers, failed := errgroup.WithContext(ctx)
 	writers.SetLimit(queueWriters)
-	for name, jobs := range queues {
+	for name, jobs := range w.queues {
 		writers.Go(func() error {
 			if failed.Err() != nil {
 				return nil
 			}
-			return l.loadQueue(ctx, name, jobs)
+			return w.loadQueue(ctx, name, jobs)
 		})
 	}
 	return cmp.Or(writers.Wait(), ctx.Err())
 }
 
-// noteOmitted records a key that is left out of the load, if it is the receipt of a job.
-func (l *fileLoad) noteOmitted(key []byte) {
-	if _, part, _, ok := parseJobKey(key); ok && part == queuekey.Taken {
-		l.omittedReceipts = append(l.omittedReceipts, string(key))
-	}
-}
-
-// endCanceledJobs gives each canceled job whose receipt was left out one that expires at once, which deletes the job.
+// endCanceled gives each canceled job whose receipt was left out one that expires at once, which deletes the job.
 // Without a receipt, it would pass for a job that waits for its group, or that has lost its state.
-func (l *fileLoad) endCanceledJobs(queues heldQueues) {
-	for _, key := range l.omittedReceipts {
+func (w *jobWriter) endCanceled(omittedReceipts []string) {
+	for _, key := range omittedReceipts {
 		queue, _, id, _ := parseJobKey(key)
-		if j := queues[queue][id]; j != nil && !queuekey.HasState(j.inInput.has) {
+		if j := w.queues[queue][id]; j != nil && !queuekey.HasState(j.inInput.has) {
 			j.keys = append(j.keys, heldKey{kvfile.Pair{Key: []byte(key), TTL: time.Second}, queuekey.Taken})
 			j.inInput.add(queuekey.Taken)
 		}
 	}
 }
 
-func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {
-	begun, err := l.listJobs(ctx, name, jobs)
+// dropRejected removes the jobs whose payload was rejected.
+func (w *jobWriter) dropRejected(payloads *sync.Map) {
+	for key := range payloads.Range {
+		queue, _, id, _ := queuekey.Parse(key.(string))
+		if j := w.queues[queue][id]; j != nil {
+			w.count.ofRejectedJobs.Add(int64(len(j.keys)))
+			delete(w.queues[queue], id)
+		}
+	}
+}
+
+// dropStaleHolds removes the remains of jobs that were deleted in flight, if the cluster has a job with the same ID.
+// They would replace its receipt and group, and could delete it when they expire.
+func (w *jobWriter) dropStaleHolds(ctx context.Context) error {
+	isHold := func(k heldKey) bool { return k.part == queuekey.Taken && queuekey.DeletedInFlight(string(k.Value)) }
+	for name, jobs := range w.queues {
+		for id, j := range jobs {
+			if j.inInput.has(queuekey.Data) || !slices.ContainsFunc(j.keys, isHold) {
+				continue
+			}
+			switch _, err := w.c.Get(ctx, queuekey.Key(name, queuekey.Data, id)); {
+			case err == nil:
+				w.count.ofKnownJobs.Add(int64(len(j.keys)))
+				delete(jobs, id)
+			case !errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrPermissionDenied):
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// advancePastJobs raises the cluster's revision if the ID of a job has a later one. Jobs are delivered in the order of
+// their IDs, so new jobs would otherwise overtake those of another cluster.
+func (w *jobWriter) advancePastJobs(ctx context.Context) error {
+	var latest uint64
+	for _, jobs := range w.queues {
+		for id := range jobs {
+			latest = max(latest, queuekey.RevisionIn(id))
+		}
+	}
+	if latest <= w.c.Revision() {
+		return nil
+	}
+	const overtaken = "warning: new jobs are delivered before the loaded ones until the cluster reaches revision %d, because %s"
+	if w.keepRevision {
+		w.log.printf(overtaken, latest, "--keep-revision is set")
+		return nil
+	}
+	revision, err := w.c.AdvanceRevision(ctx, latest)
+	if refusesAdvance(err) {
+		w.log.printf(overtaken, latest, "advancing it requires admin permission and an upgraded cluster: "+cli.OneLine(err))
+		return nil
+	}
+	if err == nil {
+		w.log.printf("advanced the revision to %d and compacted the history, so that new jobs follow the loaded ones", revision)
+	}
+	return err
+}
+
+// refusesAdvance reports whether AdvanceRevision has failed for a reason that a retry does not remove.
+func refusesAdvance(err error) bool {
+	refusal, ok := errors.AsType[*client.Error](err)
+	return ok && refusal.Status != 0 && (!refusal.Retryable || refusal.Code == "upgrading")
+}
+
+func (w *jobWriter) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {
+	begun, err := w.listJobs(ctx, name, jobs)
 	if err != nil {
 		return err
 	}
-	if err := l.checkGroupPermission(ctx, name, jobs); err != nil {
+	if err := w.checkGroupPermission(ctx, name, jobs); err != nil {
 		return err
 	}
 	var (
@@ -218,7 +283,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 			waiting[group] = true
 		}
 		if j.inCluster.enqueued() || !j.inCluster.has(queuekey.Data) { // the cluster has the job already or, if its payload is gone, a worker has just finished it
-			l.count.ofKnownJobs.Add(int64(len(j.keys)))
+			w.count.ofKnownJobs.Add(int64(len(j.keys)))
 			continue
 		}
 		if j.holdsGroup() {
@@ -230,15 +295,15 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 		for _, k := range j.keys {
 			switch {
 			case blocked && k.part.IsState():
-				l.count.ofBusyGroups.Add(1)
-			case l.ifAbsent && j.inCluster.has(k.part):
-				l.count.kept.Add(1)
+				w.count.ofBusyGroups.Add(1)
+			case w.ifAbsent && j.inCluster.has(k.part):
+				w.count.kept.Add(1)
 			default:
 				puts = append(puts, opPut(k.Pair))
 			}
 		}
 		if ops+len(puts) > jobTxnOps {
-			if err := l.commitJobs(ctx, batch); err != nil {
+			if err := w.commitJobs(ctx, batch); err != nil {
 				return err
 			}
 			batch, ops = batch[:0], 0
@@ -247,17 +312,17 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 			batch, ops = append(batch, puts), ops+len(puts)
 		}
 	}
-	if err := l.commitJobs(ctx, batch); err != nil {
+	if err := w.commitJobs(ctx, batch); err != nil {
 		return err
 	}
 	if stateless > 0 {
-		l.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, cli.Plural(stateless, "job"))
+		w.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, cli.Plural(stateless, "job"))
 	}
-	return l.advanceGroups(ctx, name, slices.Sorted(maps.Keys(waiting)))
+	return w.advanceGroups(ctx, name, slices.Sorted(maps.Keys(waiting)))
 }
 
 // listJobs sets inCluster for each job, and returns the groups that have jobs in the cluster.
-func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
+func (w *jobWriter) listJobs(ctx context.Context, name string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
 	reset := func() {
 		groups = map[string]bool{}
 		for _, j := range jobs {
@@ -277,11 +342,11 @@ func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*h
 		}
 	}
 	reset()
-	err := l.listQueue(ctx, name, visit)
+	err := w.listQueue(ctx, name, visit)
 	switch {
 	case errors.Is(err, client.ErrCompacted): // fall back to a stream, which survives compaction but also transfers the payloads
 		reset()
-		stream := l.source
+		stream := w.source
 		stream.Prefix = queuekey.QueuePrefix(name)
 		err = stream.Each(ctx, func(it connect.StreamedItem) error {
 			visit(string(bytesOf(it.Key, it.Key64)), string(bytesOf(it.Value, it.Value64)))
@@ -300,11 +365,11 @@ func partlyPermitted(name string, err error) error {
 
 // listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
 // during the listing cannot appear to have a payload but no state, which would cause it to be loaded again.
-func (l *fileLoad) listQueue(ctx context.Context, name string, visit func(key, value string)) error {
+func (w *jobWriter) listQueue(ctx context.Context, name string, visit func(key, value string)) error {
 	payloads := queuekey.Key(name, queuekey.Data, "")
 	for _, list := range []iter.Seq2[client.Item, error]{
-		l.c.List(ctx, client.Between(string(prefix.End(payloads)), string(prefix.End(queuekey.QueuePrefix(name))))), // all other parts sort after the payloads
-		l.c.List(ctx, client.Prefix(payloads), client.KeysOnly()),
+		w.c.List(ctx, client.Between(string(prefix.End(payloads)), string(prefix.End(queuekey.QueuePrefix(name))))), // all other parts sort after the payloads
+		w.c.List(ctx, client.Prefix(payloads), client.KeysOnly()),
 	} {
 		for item, err := range list {
 			if err != nil {
@@ -342,21 +407,21 @@ func inDeliveryOrder(jobs map[string]*heldJob) iter.Seq[*heldJob] {
 }
 
 // commitJobs writes jobs in order, each atomically, and counts their keys.
-func (l *fileLoad) commitJobs(ctx context.Context, jobs [][]client.Op) error {
-	written, unknown, err := l.commitUnits(ctx, jobs)
-	l.count.unknown.Add(unknown)
-	l.log.progress.Show("loaded %d keys", l.count.loaded.Add(written))
+func (w *jobWriter) commitJobs(ctx context.Context, jobs [][]client.Op) error {
+	written, unknown, err := w.commitUnits(ctx, jobs)
+	w.count.unknown.Add(unknown)
+	w.log.progress.Show("loaded %d keys", w.count.loaded.Add(written))
 	return err
 }
 
 // commitUnits commits lists of operations in one transaction or, if that is too large, in several, without splitting
 // a list. It returns how many operations were applied, and how many may have been.
-func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applied, unknown int64, _ error) {
+func (w *jobWriter) commitUnits(ctx context.Context, units [][]client.Op) (applied, unknown int64, _ error) {
 	ops := slices.Concat(units...)
 	if len(ops) == 0 {
 		return 0, 0, nil
 	}
-	switch _, err := l.c.Txn().Then(ops...).Commit(ctx); {
+	switch _, err := w.c.Txn().Then(ops...).Commit(ctx); {
 	case err == nil:
 		return int64(len(ops)), 0, nil
 	case errors.Is(err, client.ErrUnknown):
@@ -364,23 +429,23 @@ func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applie
 	case !errors.Is(err, client.ErrTooLarge) || len(units) == 1:
 		return 0, 0, err
 	}
-	first, unknown, err := l.commitUnits(ctx, units[:len(units)/2])
+	first, unknown, err := w.commitUnits(ctx, units[:len(units)/2])
 	if err != nil {
 		return first, unknown, err
 	}
-	second, unknown, err := l.commitUnits(ctx, units[len(units)/2:])
+	second, unknown, err := w.commitUnits(ctx, units[len(units)/2:])
 	return first + second, unknown, err
 }
 
 // checkGroupPermission fails if any job has a group, and the token does not permit advanceGroups.
-func (l *fileLoad) checkGroupPermission(ctx context.Context, name string, jobs map[string]*heldJob) error {
+func (w *jobWriter) checkGroupPermission(ctx context.Context, name string, jobs map[string]*heldJob) error {
 	for _, j := range jobs {
 		if j.group() == "" {
 			continue
 		}
 		// The else branch never runs, but the token needs the permissions of both branches.
 		taken, member := placeholderKeys(name, 0)
-		_, err := l.c.Txn().Else(client.OpDelete(taken), client.OpDelete(member)).Commit(ctx)
+		_, err := w.c.Txn().Else(client.OpDelete(taken), client.OpDelete(member)).Commit(ctx)
 		if errors.Is(err, client.ErrPermissionDenied) {
 			return partlyPermitted(name, err)
 		}
@@ -399,7 +464,7 @@ func placeholderKeys(name string, i int) (taken, member string) {
 // machine can decide that atomically, and it does so when a holder is removed. So advanceGroups adds and then
 // removes a placeholder holder for each group. The placeholder consists of the two keys of a job that was
 // deleted in flight, so no worker can receive it. The keys expire if the load is interrupted.
-func (l *fileLoad) advanceGroups(ctx context.Context, name string, groups []string) error {
+func (w *jobWriter) advanceGroups(ctx context.Context, name string, groups []string) error {
 	ttl := client.WithTTL(5 * time.Second)
 	for some := range slices.Chunk(groups, jobTxnOps/2) {
 		var enter, leave [][]client.Op
@@ -409,7 +474,7 @@ func (l *fileLoad) advanceGroups(ctx context.Context, name string, groups []stri
 			leave = append(leave, []client.Op{client.OpDelete(taken), client.OpDelete(member)})
 		}
 		for _, units := range [][][]client.Op{enter, leave} {
-			if _, _, err := l.commitUnits(ctx, units); err != nil {
+			if _, _, err := w.commitUnits(ctx, units); err != nil {
 				return err
 			}
 		}

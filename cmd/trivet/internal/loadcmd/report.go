@@ -2,23 +2,28 @@ package loadcmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// loadCounts counts rows by outcome.
-type loadCounts struct {
-	// These counters are atomic because concurrent writers update some of them. unknown counts the writes whose
-	// outcome is unknown.
-	loaded, kept, differing, ofPool, ofKnownJobs, ofBusyGroups, revived, rejected, unknown atomic.Int64
-	// Only the goroutine that reads the input updates these counters.
-	outside, withLease, bad, ofRejectedJobs int64
-	expired, padded                         lineCount
+// readCounts counts the rows that the first pass leaves out, or that need attention.
+type readCounts struct {
+	outside, withLease, bad int64
+	expired, padded         lineCount
+}
+
+// writeCounts counts the rows of a plain load by the outcome of their writes, which are concurrent.
+type writeCounts struct {
+	loaded, kept, differing, ofPool, ofKnownJobs, ofBusyGroups, ofRejectedJobs, revived, rejected atomic.Int64
+	// unknown counts the writes whose outcome is unknown.
+	unknown atomic.Int64
 }
 
 // lineCount counts occurrences and remembers the line of the first.
@@ -29,39 +34,33 @@ type lineCount struct {
 
 func (c *lineCount) add(line int) { c.n, c.first = c.n+1, min(cmp.Or(c.first, line), line) }
 
-// write prints the summary, which starts with verb.
-func (c *loadCounts) write(out io.Writer, verb string) error {
-	_, err := fmt.Fprintf(out, "%s %d keys\n%s", verb, c.loaded.Load(), c.remarks())
-	return err
-}
-
 // remarks returns a line for each kind of row that was left out or needs attention.
-func (c *loadCounts) remarks() string {
+func remarks(read readCounts, written *writeCounts) string {
 	var text strings.Builder
 	for _, left := range []struct {
 		keys int64
 		why  string
 	}{
-		{c.kept.Load(), "already exist"},
-		{c.differing.Load(), "have another value or expiry in the cluster"},
-		{c.ofKnownJobs.Load(), "would change the state of jobs that the cluster already has"},
-		{c.ofBusyGroups.Load(), "would let a job run beside another of its group; it waits for its turn instead"},
-		{c.outside, "do not begin with --prefix"},
-		{c.withLease, "had a lease (--leased loads them as permanent keys)"},
-		{c.ofPool.Load(), "are managed by pools"},
-		{c.expired.n, fmt.Sprintf("have expired, first in line %d", c.expired.first)},
-		{c.bad, "are invalid or duplicate"},
-		{c.rejected.Load(), "the cluster rejected"},
-		{c.ofRejectedJobs, "belong to rejected jobs"},
+		{written.kept.Load(), "already exist"},
+		{written.differing.Load(), "have another value or expiry in the cluster"},
+		{written.ofKnownJobs.Load(), "would change the state of jobs that the cluster already has"},
+		{written.ofBusyGroups.Load(), "would let a job run beside another of its group; it waits for its turn instead"},
+		{read.outside, "do not begin with --prefix"},
+		{read.withLease, "had a lease (--leased loads them as permanent keys)"},
+		{written.ofPool.Load(), "are managed by pools"},
+		{read.expired.n, fmt.Sprintf("have expired, first in line %d", read.expired.first)},
+		{read.bad, "are invalid or duplicate"},
+		{written.rejected.Load(), "the cluster rejected"},
+		{written.ofRejectedJobs.Load(), "belong to rejected jobs"},
 	} {
 		if left.keys > 0 {
 			fmt.Fprintf(&text, "left out %d that %s\n", left.keys, left.why)
 		}
 	}
-	if c.padded.n > 0 {
-		fmt.Fprintf(&text, "kept spaces before or after the key or value of %d, first in line %d\n", c.padded.n, c.padded.first)
+	if read.padded.n > 0 {
+		fmt.Fprintf(&text, "kept spaces before or after the key or value of %d, first in line %d\n", read.padded.n, read.padded.first)
 	}
-	if n := c.revived.Load(); n > 0 {
+	if n := written.revived.Load(); n > 0 {
 		fmt.Fprintf(&text, "restored %s deleted in flight: each runs again once its worker responds or times out\n", cli.Plural(n, "job"))
 	}
 	return text.String()
@@ -94,6 +93,14 @@ func (l *loadLog) printf(format string, args ...any) {
 
 func (l *loadLog) error(line int, err error) {
 	l.printf("%s: line %d: %s", l.name, line, cli.OneLine(err))
+}
+
+// rejected reports a row that the cluster does not accept.
+func (l *loadLog) rejected(line int, err error) {
+	if errors.Is(err, client.ErrTooLarge) {
+		err = fmt.Errorf("%w; the limit is set by trivet serve --max-value", err)
+	}
+	l.error(line, err)
 }
 
 // warn records a warning for flushWarnings, which prints each distinct text once.

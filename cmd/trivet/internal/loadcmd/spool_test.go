@@ -2,27 +2,31 @@ package loadcmd
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/cmd/trivet/internal/loadcmd/rowfile"
 )
 
-func TestAReplayKeepsAllRecordsOrNone(t *testing.T) {
+func TestAnOptionalSpoolKeepsAllRecordsOrNone(t *testing.T) {
 	records := []string{"a", "", strings.Repeat("b", 100_000)}
 	for maxBytes, fits := range map[int64]bool{100_000: false, 100_100: true} {
-		r := newReplay(maxBytes)
-		defer r.discard()
+		r := newOptionalSpool(maxBytes)
+		defer r.close()
 		for _, record := range records {
 			r.add([]byte(record))
 		}
-		require.Equal(t, fits, r.rewind())
+		require.Equal(t, fits, r.flush() == nil)
 		if fits {
 			var got []string
 			require.NoError(t, r.each(func(record []byte) error { got = append(got, string(record)); return nil }))
@@ -68,4 +72,19 @@ func TestExportAndLoadGiveTheSameResultsWithoutTemporarySpace(t *testing.T) {
 	want := run()
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "absent"))
 	require.Equal(t, want, run())
+}
+
+func TestASpooledTTLStillEndsAtTheTimeInItsRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestLoad(nil, loadOptions{format: rowfile.Options{TTLColumn: "ends"}}, io.Discard)
+		l.format.Key, _ = rowfile.ParseTemplate("{id}")
+		rows := "id,ends\n1,1h\n2," + time.Now().Add(time.Hour).Format(time.RFC3339) + "\n"
+		input, err := l.check(t.Context(), strings.NewReader(rows), forComparing)
+		require.NoError(t, err)
+		defer input.close()
+		time.Sleep(10 * time.Minute)
+		var ttls []time.Duration
+		require.NoError(t, input.each(t.Context(), func(p kvfile.Pair) error { ttls = append(ttls, p.TTL); return nil }))
+		require.Equal(t, []time.Duration{time.Hour, 50 * time.Minute}, ttls)
+	})
 }

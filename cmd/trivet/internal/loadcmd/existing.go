@@ -22,15 +22,15 @@ var (
 )
 
 // putUnlessDifferent creates a key, or reconciles the pair with the existing one.
-func (l *fileLoad) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error {
+func (w *writer) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error {
 	const attempts = 5
 	for range attempts {
-		if err := l.putAt(ctx, p, 0); !failedCondition(err) {
+		if err := w.putAt(ctx, p, 0); !failedCondition(err) {
 			return err
 		}
-		item, err := l.c.Get(ctx, string(p.Key))
+		item, err := w.c.Get(ctx, string(p.Key))
 		if err == nil {
-			err = l.reconcile(ctx, p, item)
+			err = w.reconcile(ctx, p, item)
 		}
 		if err != errKeyChanged && !errors.Is(err, client.ErrNotFound) {
 			return err
@@ -41,21 +41,21 @@ func (l *fileLoad) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error 
 
 // reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. It never
 // rewrites the key, but restarts a TTL that equals the pair's, unless the pair says when it ends.
-func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
+func (w *writer) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
 	switch permanent := isPermanent(p); {
 	case !jsonobj.Equal(p.Value, item.Value), permanent != (item.Lease == 0):
 		return errDiffers
 	case permanent:
 		return nil
 	}
-	lease, err := l.c.LeaseInfo(ctx, item.Lease)
+	lease, err := w.c.LeaseInfo(ctx, item.Lease)
 	switch {
 	case errors.Is(err, client.ErrLeaseNotFound):
 		return errKeyChanged
 	case errors.Is(err, client.ErrPermissionDenied): // the lease was granted to another token
 	case err != nil:
 		return err
-	case lease.Lock != "", lease.Pool != "", l.lacksPause(p, lease.Deadline):
+	case lease.Lock != "", lease.Pool != "", w.lacksPause(p, lease.Deadline):
 	case !lease.ExpiresAt.IsZero():
 		if p.TTL == 0 && lease.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond {
 			return nil
@@ -65,7 +65,7 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 			return nil
 		}
 	case p.TTL == lease.TTL:
-		switch _, err = l.c.Touch(ctx, item.Key); {
+		switch _, err = w.c.Touch(ctx, item.Key); {
 		case errors.Is(err, client.ErrNotFound):
 			return errKeyChanged
 		case errors.Is(err, client.ErrNoTTL): // the owner of a granted lease renews it
@@ -83,13 +83,13 @@ func (l *fileLoad) reconcile(ctx context.Context, p kvfile.Pair, item client.Ite
 }
 
 // lacksPause reports whether --ttl-pauses applies to a pair whose key has a deadline in real time, which a touch keeps.
-func (l *fileLoad) lacksPause(p kvfile.Pair, deadline time.Time) bool {
-	return l.ttlPauses && p.TTL > 0 && !p.RealTime && !deadline.IsZero()
+func (o *loadOptions) lacksPause(p kvfile.Pair, deadline time.Time) bool {
+	return o.ttlPauses && p.TTL > 0 && !p.RealTime && !deadline.IsZero()
 }
 
 // renewTogether restarts TTLs in one transaction, and reports which pairs need no reconcile. It saves a request for
 // each lease if the keys are neighbors in the cluster, as those of a sorted file are. gets has the key of each pair.
-func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets []client.OpResult) (renewed []bool) {
+func (w *writer) renewTogether(ctx context.Context, group []kvfile.Pair, gets []client.OpResult) (renewed []bool) {
 	renewed = make([]bool, len(group))
 	var keys []string
 	candidates := map[uint64]int{} // the index of a pair, by its key's lease
@@ -98,16 +98,16 @@ func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets 
 			keys, candidates[item.Lease] = append(keys, item.Key), i
 		}
 	}
-	if len(keys) < 2 || l.streamFailed.Load() {
+	if len(keys) < 2 || w.streamFailed.Load() {
 		return renewed
 	}
-	txn, touches, stream := l.c.Txn(), 0, l.source
+	txn, touches, stream := w.c.Txn(), 0, w.source
 	stream.Span = &connect.Span{First: slices.Min(keys), Last: slices.Max(keys), Limit: 2 * groupRows}
 	streaming, cancel := context.WithTimeout(ctx, stream.Timeout/2) // a stream waits longer for a silent member than the client does
 	defer cancel()
 	err := stream.Each(streaming, func(it connect.StreamedItem) error {
 		i, ok := candidates[it.Lease]
-		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] && !l.lacksPause(group[i], it.Deadline) {
+		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] && !w.lacksPause(group[i], it.Deadline) {
 			txn.If(client.Unchanged(gets[i].Get.Item)).Then(client.OpTouch(string(group[i].Key)))
 			renewed[i] = true
 			touches++
@@ -115,7 +115,7 @@ func (l *fileLoad) renewTogether(ctx context.Context, group []kvfile.Pair, gets 
 		return nil
 	})
 	if err != nil {
-		l.streamFailed.Store(true)
+		w.streamFailed.Store(true)
 	} else if touches > 0 {
 		if res, err := txn.Commit(ctx); err == nil && res.Succeeded {
 			return renewed

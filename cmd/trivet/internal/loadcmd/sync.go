@@ -49,18 +49,23 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	if err != nil {
 		return err
 	}
+	input, err := l.checkForComparison(ctx, in, prefix)
+	if err != nil {
+		return err
+	}
+	defer input.close()
 	mayDelete := func([]byte) bool { return true }
 	// The prefix of users/{user}/orders/{id} also covers users/1, and that of users/{id} the orders. Only a --prefix
 	// that repeats it confirms their deletion; any other selects rows.
-	if l.rows != nil && l.prefix != l.rows.Key.Prefix() {
-		fits := l.rows.Key.Matcher()
+	if l.isTable() && l.prefix != l.format.Key.Prefix() {
+		fits := l.format.Key.Matcher()
 		mayDelete = func(key []byte) bool { // input without rows is refused below
-			return !l.hasRows || fits(key) && l.keyDepth.Max(l.rows.Key.Depth(key)) == l.keyDepth
+			return input.pairs == 0 || fits(key) && input.keyDepth.Max(l.format.Key.Depth(key)) == input.keyDepth
 		}
 	}
-	l.renewsTTLs = true
+	differences := comparer{fileLoad: l, input: input, renewsTTLs: true}
 	var deletes, puts []change
-	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, c change) (err error) {
+	result, err := differences.findDifferences(ctx, prefix, func(kind differenceKind, key []byte, c change) (err error) {
 		if kind != keyExtra {
 			puts = append(puts, c)
 			return nil
@@ -72,20 +77,20 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		default:
 			return cli.Failf(cli.ExitUsage, "found %.200q: %w", key, coversOtherData(prefix))
 		}
-		c.offset, err = l.pairs.add(kvfile.Pair{Key: key})
+		c.offset, err = input.spool.add(appendPair(nil, 0, kvfile.Pair{Key: key})) // keeps the key out of memory
 		deletes = append(deletes, c)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := l.checkLevel(ctx); err != nil {
+	if err := l.checkLevel(ctx, input); err != nil {
 		return err
 	}
-	if err := l.pairs.flush(); err != nil {
+	if err := input.spool.flush(); err != nil {
 		return cli.PartlyDone{Err: err, Done: "nothing was written"}
 	}
-	if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%v\n%s", result, l.count.remarks()); err != nil {
+	if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%v\n%s", result, remarks(result.count, &writeCounts{})); err != nil {
 		return err
 	}
 	switch {
@@ -95,7 +100,7 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		return cli.Failf(cli.ExitUsage, "%s has no row to load under %q, so --sync would empty that prefix: if you intend that, use trivet delete --prefix; nothing was written", l.log.name, prefix)
 	case len(deletes) > 0 && l.expectedRows == nil && (confirmed || regularFile(in) == nil):
 		return cli.Failf(cli.ExitUsage, "%s may have ended early, so with --yes or a pipe, --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
-	case l.unterminated:
+	case input.unterminated:
 		return cli.Failf(cli.ExitUsage, "%s may have ended early, because its last row has no line ending: add one if the row is complete; nothing was written", l.log.name)
 	case !confirmed:
 		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", cli.Plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
@@ -104,7 +109,7 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	}
 	l.log.printf("the revision before this sync is %d", result.revision)
 	indexes := l.readyIndexes(ctx)
-	w := &syncWriter{fileLoad: l, total: len(deletes) + len(puts)}
+	w := &syncWriter{fileLoad: l, input: input, total: len(deletes) + len(puts)}
 	err = w.apply(ctx, deletes, puts)
 	if l.log.progress.End(); err != nil {
 		return w.stopped(orInterrupted(ctx, err))

@@ -21,7 +21,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
@@ -137,8 +136,13 @@ func (s simSite) state() map[string]string {
 }
 
 func (s simSite) load(ctx context.Context, file []byte, ifAbsent bool) error {
-	l := &fileLoad{c: s.Client, ifAbsent: ifAbsent, held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")}}
-	return l.run(ctx, bytes.NewReader(file), 0)
+	l := newTestLoad(s.Client, loadOptions{ifAbsent: ifAbsent}, io.Discard)
+	input, err := l.check(ctx, bytes.NewReader(file), forWriting)
+	defer input.close()
+	if err != nil {
+		return err
+	}
+	return l.newWriter(input).run(ctx)
 }
 
 // loadInterrupted interrupts a load at ever later moments, until it succeeds.
@@ -347,7 +351,7 @@ func TestAMovedQueueKeepsItsOrderAndReplacesNoJob(t *testing.T) {
 		file := source.export()
 
 		var said strings.Builder
-		l := &fileLoad{c: target.Client, keepRevision: true, held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: &said, progress: cli.NewProgress(io.Discard, "")}}
+		l := newTestLoad(target.Client, loadOptions{keepRevision: true}, &said)
 		require.ErrorContains(t, l.load(ctx, bytes.NewReader(file), io.Discard), "rejected 1 row")
 		require.Contains(t, said.String(), "has another payload")
 		require.Contains(t, said.String(), "warning: new jobs are delivered before")
@@ -432,8 +436,8 @@ func TestALoadedCanceledJobStartsNoAttempt(t *testing.T) {
 			if variant == "no expiry times" {
 				file = regexp.MustCompile(`,"(ttl|expires_at)":"[^"]*"`).ReplaceAll(file, []byte(`,"lease":1`))
 			}
-			l := &fileLoad{c: to.Client, skipLeased: true, held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")}}
-			require.NoError(t, l.run(ctx, bytes.NewReader(file), 0))
+			l := newTestLoad(to.Client, loadOptions{skipLeased: true}, io.Discard)
+			require.NoError(t, l.load(ctx, bytes.NewReader(file), io.Discard))
 			time.Sleep(outage) // virtual
 			for job, ok := to.receive("q", longTimer); ok; job, ok = to.receive("q", longTimer) {
 				got = append(got, job.ID)
@@ -485,7 +489,7 @@ func TestJobKeysWithoutPayloadsKeepTheirOrder(t *testing.T) {
 	queues := heldQueues{}
 	for line := range 100 {
 		want = append(want, kvfile.Pair{Line: line, Key: fmt.Appendf(nil, "queues/q/jobs/%03d", line)})
-		require.True(t, new(fileLoad).hold(queues, want[line]))
+		require.True(t, (&jobWriter{queues: queues}).hold(want[line]))
 	}
 	require.NoError(t, queues.releaseFragments(func(p kvfile.Pair) error {
 		got = append(got, p)
@@ -519,11 +523,9 @@ func TestJobsLoadEvenIfCompactionInterruptsTheQueueListing(t *testing.T) {
 	behind, err := client.Open(t.Context(), client.Config{Endpoints: []string{compacting.URL}, DisableDiscovery: true})
 	require.NoError(t, err)
 	defer behind.Close()
-	l := &fileLoad{
-		c: behind, source: connect.Stream{Endpoints: []string{compacting.URL}, Timeout: time.Minute},
-		held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")},
-	}
-	require.NoError(t, l.run(t.Context(), strings.NewReader(file.String()+"queues/q/data/new,x\nqueues/q/jobs/new,\n"), 0))
+	l := newTestLoad(behind, loadOptions{}, io.Discard)
+	l.source = connect.Stream{Endpoints: []string{compacting.URL}, Timeout: time.Minute}
+	require.NoError(t, l.load(t.Context(), strings.NewReader(file.String()+"queues/q/data/new,x\nqueues/q/jobs/new,\n"), io.Discard))
 	require.NotZero(t, compactions.Load())
 	stats, err := q.Stats(t.Context())
 	require.NoError(t, err)

@@ -17,7 +17,7 @@ func (l *fileLoad) readyIndexes(ctx context.Context) (ready []client.IndexInfo) 
 	defer cancel()
 	all, _ := l.c.Indexes(ctx)
 	for _, index := range all {
-		if l.rows != nil && !strings.HasPrefix(index.Prefix, l.rows.Key.Prefix()) && !strings.HasPrefix(l.rows.Key.Prefix(), index.Prefix) {
+		if l.isTable() && !strings.HasPrefix(index.Prefix, l.format.Key.Prefix()) && !strings.HasPrefix(l.format.Key.Prefix(), index.Prefix) {
 			continue // this load writes no key under the index's prefix
 		}
 		if index.State == client.IndexReady {

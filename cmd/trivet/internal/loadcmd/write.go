@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
@@ -24,14 +26,31 @@ const (
 	maxWaitingBytes = 64 << 20
 )
 
+// A writer makes the second pass of a plain load.
+type writer struct {
+	*fileLoad
+	input *checkedInput
+	count writeCounts
+	// held limits the size of the values waiting to be written.
+	held *semaphore.Weighted
+	// streamFailed is set once a stream of TTLs has failed, so that later groups do not wait for one.
+	streamFailed atomic.Bool
+	// rejectedPayloads is the set of the keys of the payloads that were not written.
+	rejectedPayloads sync.Map
+}
+
+func (l *fileLoad) newWriter(input *checkedInput) *writer {
+	return &writer{fileLoad: l, input: input, held: semaphore.NewWeighted(maxWaitingBytes)}
+}
+
 // run writes the keys concurrently, keeping writes to the same key in order. If a write fails, those in flight
-// still complete, so that they are counted. total is the expected number of keys.
-func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error {
+// still complete, so that they are counted.
+func (w *writer) run(writing context.Context) error {
 	ctx, cancel := context.WithCancelCause(writing)
 	defer cancel(nil)
 	var writers sync.WaitGroup
 	queues, groupSize := make([]chan []kvfile.Pair, loadWriters), 1
-	if (l.rows != nil || l.distinct && !l.hasJobs) && !l.ifAbsent { // transactions pay off: the keys are distinct, and few writes will fail
+	if (w.isTable() || w.input.distinct && !w.input.hasJobs) && !w.ifAbsent { // transactions pay off: the keys are distinct, and few writes will fail
 		queues, groupSize = queues[:groupWriters], groupRows
 	}
 	for i := range queues {
@@ -39,8 +58,8 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		writers.Go(func() {
 			for group := range queues[i] {
 				if ctx.Err() == nil {
-					l.write(writing, group, cancel)
-					l.held.Release(weight(group...))
+					w.write(writing, group, cancel)
+					w.held.Release(weight(group...))
 				}
 			}
 		})
@@ -51,8 +70,8 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		seed  = maphash.MakeSeed()
 	)
 	flush := func() error {
-		l.log.progress.Show("loaded %d of %d keys", l.count.loaded.Load(), total)
-		if err := l.held.Acquire(ctx, bytes); err != nil {
+		w.log.progress.Show("loaded %d of %d keys", w.count.loaded.Load(), w.input.pairs)
+		if err := w.held.Acquire(ctx, bytes); err != nil {
 			return err
 		}
 		select {
@@ -69,20 +88,20 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		}
 		return flush()
 	}
-	jobs := heldQueues{}
-	err := l.readToWrite(ctx, in, func(p kvfile.Pair) error {
-		if l.hold(jobs, p) {
+	jobs := &jobWriter{fileLoad: w.fileLoad, count: &w.count, queues: heldQueues{}}
+	err := w.input.each(ctx, func(p kvfile.Pair) error {
+		if jobs.hold(p) {
 			return nil
 		}
 		return add(p)
 	})
 	if err == nil {
-		if err = l.dropStaleHolds(ctx, jobs); err != nil {
+		if err = jobs.dropStaleHolds(ctx); err != nil {
 			cancel(err)
 		}
 	}
 	if err == nil {
-		err = jobs.releaseFragments(add)
+		err = jobs.queues.releaseFragments(add)
 	}
 	if err == nil && len(group) > 0 {
 		err = flush()
@@ -92,8 +111,10 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	}
 	writers.Wait()
 	if err == nil && ctx.Err() == nil {
-		if err := l.loadJobs(ctx, jobs); err != nil {
-			cancel(fmt.Errorf("%s: writing the jobs: %w", l.log.name, cli.InnerError{Err: err}))
+		jobs.dropRejected(&w.rejectedPayloads)
+		jobs.endCanceled(w.input.omittedReceipts)
+		if err := jobs.write(ctx); err != nil {
+			cancel(fmt.Errorf("%s: writing the jobs: %w", w.log.name, cli.InnerError{Err: err}))
 		}
 	}
 	if ctx.Err() != nil {
@@ -102,57 +123,25 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 			err = errors.New("interrupted")
 		}
 	} else if err != nil {
-		err = &cli.ExitError{Status: cli.ExitUsage, Err: fmt.Errorf("%s: %w", l.log.name, err)}
+		err = &cli.ExitError{Status: cli.ExitUsage, Err: fmt.Errorf("%s: %w", w.log.name, err)}
 	}
 	if err != nil {
-		l.log.progress.End()
-		return l.stopped(err)
+		w.log.progress.End()
+		return w.stopped(err)
 	}
 	return nil
 }
 
-// readToWrite calls write for each pair to load. The input must have been checked.
-func (l *fileLoad) readToWrite(ctx context.Context, in io.Reader, write func(kvfile.Pair) error) error {
-	if l.replays {
-		return l.converted.each(func(record []byte) error { return write(decodePair(slices.Clone(record))) })
-	}
-	var skipped int64
-	skip := func(line int, err error) error {
-		if skipped++; skipped > l.count.bad {
-			return fmt.Errorf("line %d: the file has changed since it was checked: %w", line, err)
-		}
-		return nil
-	}
-	return l.read(untilDone(ctx, in), func(int, string) {}, func(position int64, p kvfile.Pair) error {
-		if duplicate, err := l.keys.Marked(position); err != nil || duplicate {
-			return err
-		}
-		return write(p)
-	}, skip)
-}
-
 // inLine adds the file name and line number to a write error.
-func (l *fileLoad) inLine(p kvfile.Pair, err error) error {
-	return fmt.Errorf("%s: line %d: %w", l.log.name, p.Line, cli.InnerError{Err: err})
-}
-
-// untilDone returns a reader that fails once ctx is canceled, even if a read from in is blocked. The goroutine
-// with the blocked read may last until the process exits.
-func untilDone(ctx context.Context, in io.Reader) io.Reader {
-	r, w := io.Pipe()
-	context.AfterFunc(ctx, func() { r.Close() })
-	go func() {
-		_, err := io.Copy(w, in)
-		w.CloseWithError(err)
-	}()
-	return r
+func (w *writer) inLine(p kvfile.Pair, err error) error {
+	return fmt.Errorf("%s: line %d: %w", w.log.name, p.Line, cli.InnerError{Err: err})
 }
 
 // stopped adds an exit status, the number of keys loaded so far, and advice to the error that stopped the load.
-func (l *fileLoad) stopped(err error) error {
+func (w *writer) stopped(err error) error {
 	var failed *cli.ExitError
 	errors.As(cli.WithStatus(cli.ExitUnserved, err), &failed)
-	status, done, next := failed.Status, fmt.Sprintf("%d keys were loaded", l.count.loaded.Load()), "the same command loads the rest"
+	status, done, next := failed.Status, fmt.Sprintf("%d keys were loaded", w.count.loaded.Load()), "the same command loads the rest"
 	switch {
 	case needsUpgrade(err):
 		next = "the cluster must be upgraded to store these expiry times; after that, " + next
@@ -161,7 +150,7 @@ func (l *fileLoad) stopped(err error) error {
 	case errors.Is(err, client.ErrPermissionDenied):
 		next = "with a token that has permission, " + next
 	}
-	if unknown := l.count.unknown.Load(); unknown > 0 {
+	if unknown := w.count.unknown.Load(); unknown > 0 {
 		status, done = cli.ExitUnknown, fmt.Sprintf("%s, and %d more may have been", done, unknown)
 	}
 	return &cli.ExitError{Status: status, Err: cli.PartlyDone{Err: err, Done: done + "; " + next}}
@@ -177,10 +166,10 @@ func weight(pairs ...kvfile.Pair) (bytes int64) {
 }
 
 // write writes pairs with distinct keys, and calls stop if the load must stop.
-func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(error)) {
+func (w *writer) write(ctx context.Context, group []kvfile.Pair, stop func(error)) {
 	if len(group) == 1 {
-		if err := l.record(group[0], l.put(ctx, group[0])); err != nil {
-			stop(l.inLine(group[0], err))
+		if err := w.record(group[0], w.put(ctx, group[0])); err != nil {
+			stop(w.inLine(group[0], err))
 		}
 		return
 	}
@@ -188,28 +177,28 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 		var each sync.WaitGroup
 		for i, p := range group {
 			each.Go(func() {
-				if err := l.record(p, write(i)); err != nil {
-					stop(l.inLine(p, err))
+				if err := w.record(p, write(i)); err != nil {
+					stop(w.inLine(p, err))
 				}
 			})
 		}
 		each.Wait()
 	}
-	separately := func() { concurrently(func(i int) error { return l.put(ctx, group[i]) }) }
+	separately := func() { concurrently(func(i int) error { return w.put(ctx, group[i]) }) }
 	if slices.ContainsFunc(group, func(p kvfile.Pair) bool { return isPayload(p.Key) }) {
 		separately()
 		return
 	}
-	txn := l.c.Txn()
+	txn := w.c.Txn()
 	for _, p := range group {
-		if txn.Then(opPut(p)); !l.overwrite {
+		if txn.Then(opPut(p)); !w.overwrite {
 			txn.If(client.Absent(string(p.Key)))
 		}
 	}
 	res, err := txn.Commit(ctx)
 	someExist := err == nil && !res.Succeeded
 	if someExist {
-		txn = l.c.Txn()
+		txn = w.c.Txn()
 		for _, p := range group {
 			txn.Then(client.OpGet(string(p.Key)))
 		}
@@ -217,27 +206,27 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 	}
 	switch {
 	case err == nil && someExist:
-		renewed := l.renewTogether(ctx, group, res.Results)
+		renewed := w.renewTogether(ctx, group, res.Results)
 		concurrently(func(i int) error {
 			if renewed[i] {
 				return nil
 			}
 			if got := res.Results[i].Get; got.Found {
-				if err := l.reconcile(ctx, group[i], got.Item); err != errKeyChanged {
+				if err := w.reconcile(ctx, group[i], got.Item); err != errKeyChanged {
 					return err
 				}
 			}
-			return l.put(ctx, group[i])
+			return w.put(ctx, group[i])
 		})
 	case err == nil:
-		l.count.loaded.Add(int64(len(group)))
+		w.count.loaded.Add(int64(len(group)))
 	case errors.Is(err, client.ErrUnknown):
-		l.count.unknown.Add(int64(len(group)))
-		stop(l.inLine(group[0], err))
+		w.count.unknown.Add(int64(len(group)))
+		stop(w.inLine(group[0], err))
 	case rejectsRow(err), errors.Is(err, client.ErrQuota), errors.Is(err, client.ErrPermissionDenied):
 		separately() // to find out which rows are at fault
 	default:
-		stop(l.inLine(group[0], err))
+		stop(w.inLine(group[0], err))
 	}
 }
 
@@ -274,79 +263,74 @@ func opPut(p kvfile.Pair) client.Op {
 	return client.OpPut(string(p.Key), p.Value, opts...)
 }
 
-func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
+func (w *writer) put(ctx context.Context, p kvfile.Pair) error {
 	switch {
 	case isPayload(p.Key):
-		return l.putPayload(ctx, p)
-	case l.ifAbsent:
-		return l.putAt(ctx, p, 0)
-	case !l.overwrite:
-		return l.putUnlessDifferent(ctx, p)
+		return w.putPayload(ctx, p)
+	case w.ifAbsent:
+		return w.putAt(ctx, p, 0)
+	case !w.overwrite:
+		return w.putUnlessDifferent(ctx, p)
 	}
-	err := l.putKey(ctx, p)
+	err := w.putKey(ctx, p)
 	if errors.Is(err, client.ErrTooLarge) {
-		return l.large.put(ctx, p, err)
+		return w.large.put(ctx, p, err)
 	}
 	return err
 }
 
 // putAt writes a pair if its key was last written at a revision, or is absent if that is 0.
-func (l *fileLoad) putAt(ctx context.Context, p kvfile.Pair, revision uint64) error {
+func (w *writer) putAt(ctx context.Context, p kvfile.Pair, revision uint64) error {
 	var condition client.PutOption = client.IfAbsent()
 	if revision != 0 {
 		condition = client.IfRevision(revision)
 	}
-	err := l.putKey(ctx, p, condition)
+	err := w.putKey(ctx, p, condition)
 	if errors.Is(err, client.ErrTooLarge) {
-		return l.large.put(ctx, p, err, etcdUnchanged(p.Key, revision))
+		return w.large.put(ctx, p, err, etcdUnchanged(p.Key, revision))
 	}
 	return err
 }
 
-func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair, opts ...client.PutOption) error {
+func (w *writer) putKey(ctx context.Context, p kvfile.Pair, opts ...client.PutOption) error {
 	for _, o := range optionsOf(p) {
 		opts = append(opts, o)
 	}
-	_, err := l.c.Put(ctx, string(p.Key), p.Value, opts...)
+	_, err := w.c.Put(ctx, string(p.Key), p.Value, opts...)
 	return err
 }
 
 // record counts the result of a write. It returns err if the load must stop.
-func (l *fileLoad) record(p kvfile.Pair, err error) error {
+func (w *writer) record(p kvfile.Pair, err error) error {
 	switch {
 	case err == nil:
-		l.count.loaded.Add(1)
+		w.count.loaded.Add(1)
 	case errors.Is(err, client.ErrUnknown):
-		l.count.unknown.Add(1)
+		w.count.unknown.Add(1)
 		return err
-	case l.rows == nil && errors.Is(err, client.ErrPoolConflict):
-		l.count.ofPool.Add(1)
+	case !w.isTable() && errors.Is(err, client.ErrPoolConflict):
+		w.count.ofPool.Add(1)
 	case errors.Is(err, errDiffers):
-		if l.count.differing.Add(1) <= maxBadRowsShown {
-			l.log.error(p.Line, fmt.Errorf("%.200q %w", p.Key, err))
+		if w.count.differing.Add(1) <= maxBadRowsShown {
+			w.log.error(p.Line, fmt.Errorf("%.200q %w", p.Key, err))
 		}
-		if isPayload(p.Key) {
-			l.rejectedPayloads.Store(string(p.Key), nil)
-		}
+		w.notePayload(p)
 	case rejectsRow(err), errors.Is(err, errJobRejected):
-		l.reject(p, err)
-	case errors.Is(err, client.ErrConflict) && l.ifAbsent:
-		l.count.kept.Add(1)
+		w.count.rejected.Add(1)
+		w.log.rejected(p.Line, err)
+		w.notePayload(p)
+	case errors.Is(err, client.ErrConflict) && w.ifAbsent:
+		w.count.kept.Add(1)
 	default:
 		return err
 	}
 	return nil
 }
 
-// reject reports and counts a row that the cluster does not accept.
-func (l *fileLoad) reject(p kvfile.Pair, err error) {
-	if errors.Is(err, client.ErrTooLarge) {
-		err = fmt.Errorf("%w; the limit is set by trivet serve --max-value", err)
-	}
-	l.count.rejected.Add(1)
-	l.log.error(p.Line, err)
+// notePayload records a pair that was not written, if it is the payload of a job.
+func (w *writer) notePayload(p kvfile.Pair) {
 	if isPayload(p.Key) {
-		l.rejectedPayloads.Store(string(p.Key), nil)
+		w.rejectedPayloads.Store(string(p.Key), nil)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"trivet/cmd/trivet/internal/loadcmd/duplicates"
 )
 
-// A comparison validates its input like a load, and keeps the pairs in a pairSpool. The check for duplicates has then
+// A comparison validates its input like a load, and keeps the pairs in a spool. The check for duplicates has then
 // sorted their keys, which are merged with a stream of the prefix at one revision.
 
 // differenceKind says how a key in the cluster differs from the input.
@@ -34,7 +34,7 @@ const (
 
 // change locates a difference.
 type change struct {
-	// offset is that of the pair in the pairSpool. The comparison does not set it for an extra key.
+	// offset is that of the pair in the spool. The comparison does not set it for an extra key.
 	offset int64
 	// revision is the key's mod revision in the cluster, or 0 if it is absent.
 	revision uint64
@@ -46,6 +46,8 @@ type comparison struct {
 	revision  uint64 // at which the cluster's keys were read
 	equal     int64
 	different map[differenceKind]int64
+	// count has the counts of the input, and of the rows that have expired since.
+	count readCounts
 }
 
 func (c comparison) String() string {
@@ -55,10 +57,10 @@ func (c comparison) String() string {
 // statedPrefix returns the longer of --prefix and the prefix of the template.
 func (l *fileLoad) statedPrefix() (string, error) {
 	switch {
-	case l.rows == nil, strings.HasPrefix(l.prefix, l.rows.Key.Prefix()):
+	case !l.isTable(), strings.HasPrefix(l.prefix, l.format.Key.Prefix()):
 		return l.prefix, nil
-	case strings.HasPrefix(l.rows.Key.Prefix(), l.prefix):
-		return l.rows.Key.Prefix(), nil
+	case strings.HasPrefix(l.format.Key.Prefix(), l.prefix):
+		return l.format.Key.Prefix(), nil
 	}
 	return "", cli.Failf(cli.ExitUsage, "--key builds no key that begins with --prefix %q", l.prefix)
 }
@@ -74,10 +76,16 @@ func (l *fileLoad) compare(ctx context.Context, in io.Reader, stdout io.Writer) 
 	if err != nil {
 		return err
 	}
+	input, err := l.checkForComparison(ctx, in, prefix)
+	if err != nil {
+		return err
+	}
+	defer input.close()
 	out, scrolls := bufio.NewWriter(stdout), cli.TerminalOf(stdout) != nil
 	defer out.Flush()
 	differs := false
-	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, _ change) error {
+	c := comparer{fileLoad: l, input: input}
+	result, err := c.findDifferences(ctx, cmp.Or(prefix, inferPrefix(input.commonPrefix)), func(kind differenceKind, key []byte, _ change) error {
 		if l.ifAbsent && kind != keyMissing {
 			return nil
 		}
@@ -91,27 +99,40 @@ func (l *fileLoad) compare(ctx context.Context, in io.Reader, stdout io.Writer) 
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%v\n%s", result, l.count.remarks()) // Flush returns the error
+	fmt.Fprintf(out, "%v\n%s", result, remarks(result.count, &writeCounts{})) // Flush returns the error
 	if err := out.Flush(); err != nil || !differs {
 		return err
 	}
 	return &cli.ExitError{Status: cli.ExitNo}
 }
 
-// findDifferences validates the whole input, and then calls found for each difference, in key order. It infers an
-// empty prefix from the input.
-func (l *fileLoad) findDifferences(ctx context.Context, in io.Reader, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
-	defer l.log.progress.End()
-	if prefix != "" { // report a missing permission before the input is read
+// checkForComparison makes the first pass. It reports a missing permission for the prefix before it reads the input.
+func (l *fileLoad) checkForComparison(ctx context.Context, in io.Reader, prefix string) (*checkedInput, error) {
+	if prefix != "" {
 		if _, err := l.c.Count(ctx, client.Prefix(prefix)); err != nil {
-			return comparison{}, err
+			return nil, err
 		}
 	}
-	checked, err := l.check(ctx, untilDone(ctx, in))
-	if l.reportDialect(); err != nil {
-		return comparison{}, err
+	input, err := l.check(ctx, in, forComparing)
+	if l.reportDialect(input); err != nil {
+		input.close()
+		return nil, err
 	}
-	result, err := l.merge(ctx, cmp.Or(prefix, inferPrefix(checked.commonPrefix)), found)
+	return input, nil
+}
+
+// A comparer finds the differences between an input and the cluster.
+type comparer struct {
+	*fileLoad
+	input *checkedInput
+	// renewsTTLs counts a key as changed if its TTL has run down.
+	renewsTTLs bool
+}
+
+// findDifferences calls found for each difference under a prefix, in key order.
+func (c *comparer) findDifferences(ctx context.Context, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
+	defer c.log.progress.End()
+	result, err := c.merge(ctx, prefix, found)
 	if err != nil {
 		return result, cli.PartlyDone{Err: orInterrupted(ctx, err), Done: "the comparison is incomplete, and nothing was written"}
 	}
@@ -127,37 +148,34 @@ func orInterrupted(ctx context.Context, err error) error {
 }
 
 // merge walks through the sorted keys of the input and of the cluster.
-func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
-	result := comparison{prefix: prefix, different: map[differenceKind]int64{}}
-	if err := l.pairs.flush(); err != nil {
-		return result, err
-	}
-	report := func(kind differenceKind, key []byte, c change) error {
+func (c *comparer) merge(ctx context.Context, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
+	result := comparison{prefix: prefix, different: map[differenceKind]int64{}, count: c.input.count}
+	report := func(kind differenceKind, key []byte, at change) error {
 		result.different[kind]++
-		return found(kind, key, c)
+		return found(kind, key, at)
 	}
 	// judge compares a row with its item, which is nil if the cluster lacks the key.
 	judge := func(row duplicates.Entry, it *connect.StreamedItem) error {
-		p, err := l.pairs.read(row.Row)
+		p, err := c.input.pairAt(row.Row)
 		expired := (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
 		switch {
-		case err != nil, l.leavesOutLeased(p):
+		case err != nil, c.leavesOutLeased(p):
 			return err
 		case it != nil && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it) &&
-			!l.lacksPause(p, it.Deadline) && !(l.renewsTTLs && hasRunDown(p, it)):
+			!c.lacksPause(p, it.Deadline) && !(c.renewsTTLs && hasRunDown(p, it)):
 			result.equal++
 		case it != nil && expired:
 			return report(keyExtra, p.Key, change{revision: it.ModRevision})
 		case it != nil:
 			return report(keyChanged, p.Key, change{row.Row, it.ModRevision})
 		case expired:
-			l.count.expired.add(p.Line)
+			result.count.expired.add(p.Line)
 		default:
 			return report(keyMissing, p.Key, change{offset: row.Row})
 		}
 		return nil
 	}
-	next, stop := iter.Pull2(l.keys.Distinct(l.rows == nil && l.overwrite))
+	next, stop := iter.Pull2(c.input.keys.Distinct(!c.isTable() && c.overwrite))
 	defer stop()
 	row, rowErr, more := next()
 	// skipTo handles the rows before a key, or all remaining rows if key is nil.
@@ -169,10 +187,10 @@ func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differen
 		}
 		return rowErr
 	}
-	stream := l.source
+	stream := c.source
 	stream.Prefix = prefix
 	err := stream.Each(ctx, func(it connect.StreamedItem) error {
-		l.log.progress.Show("compared %d of %d keys", stream.Done, stream.Total)
+		c.log.progress.Show("compared %d of %d keys", stream.Done, stream.Total)
 		key := bytesOf(it.Key, it.Key64)
 		if err := skipTo(key); err != nil {
 			return err
