@@ -29,6 +29,6 @@ func TestAnExportKeepsTheMarkOfEvictableKeys(t *testing.T) {
 	require.NoError(t, err)
 
 	marks := map[string]bool{}
-	require.NoError(t, Read(&file, func(p Pair) error { marks[string(p.Key)] = p.Evictable; return nil }, func(_ int, text string) { t.Error(text) }))
+	require.NoError(t, Read(&file, nil, func(p Pair) error { marks[string(p.Key)] = p.Evictable; return nil }))
 	require.Equal(t, map[string]bool{"cached": true, "kept": false}, marks)
 }

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"trivet/cmd/trivet/internal/jsonobj"
 )
@@ -17,13 +19,13 @@ import (
 const maxLineBytes = 256 << 20
 
 // Read calls visit for each line of JSON Lines in the HTTP API's item format, and stops at the first error. visit may
-// retain the pair. Empty lines are ignored.
-func Read(r io.Reader, visit func(Pair) error, warn WarnFunc) error {
+// retain the pair. Empty lines are ignored. An unknown field is an error, unless omit names it.
+func Read(r io.Reader, omit []string, visit func(Pair) error) error {
 	in := bufio.NewReaderSize(r, 1<<20)
 	for line := 1; ; line++ {
 		text, err := readLine(in)
 		if text = bytes.TrimSpace(text); len(text) > 0 {
-			p, err := parseItem(text, line, warn)
+			p, err := parseItem(text, line, omit)
 			if err != nil {
 				return fmt.Errorf("line %d: %w", line, err)
 			}
@@ -65,7 +67,7 @@ const ConsulFilter = `jq -c '.[] | {key, value64: (.value // "")}'`
 // ExportHint is the advice for a file of trivet export that is read as keys and values.
 const ExportHint = "to load the output of trivet export, use --key '{" + exportKeyColumn + "}'"
 
-func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
+func parseItem(text []byte, line int, omit []string) (Pair, error) {
 	text, err := jsonobj.Compact(text)
 	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
 		return Pair{}, fmt.Errorf("%w: %s", err, expectedItem)
@@ -80,19 +82,28 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	}
 	it := item{Line: line}
 	exported, hasFlags := false, false
+	var unknown []string
 	for _, m := range jsonobj.Members(text) {
 		exported = exported || m.Name == exportKeyColumn
 		hasFlags = hasFlags || strings.EqualFold(m.Name, "flags")
+		if slices.Contains(omit, m.Name) {
+			continue
+		}
 		known, err := it.set(strings.ToLower(m.Name), m.Value)
 		if err != nil {
 			return Pair{}, fmt.Errorf("field %q: %w", m.Name, err)
 		}
 		if !known {
-			warn(line, fmt.Sprintf("ignored the field %.60q: use --key to load whole objects as documents", m.Name))
+			unknown = append(unknown, m.Name)
 		}
 	}
 	if hasFlags && len(it.Value) > 0 && isBase64(it.Value) {
 		return Pair{}, errors.New("the value looks like base64: if Consul wrote the file, convert the original with " + ConsulFilter + `; otherwise remove the field "flags"`)
+	}
+	if !it.deadline.IsZero() { // as in a put, the key ends at the earlier of this time and its TTL
+		if it.RealTime = it.TTL > 0; it.ExpiresAt.IsZero() || it.deadline.Before(it.ExpiresAt) {
+			it.ExpiresAt = it.deadline
+		}
 	}
 	it.ZeroTTL = it.ZeroTTL && it.ExpiresAt.IsZero()
 	if it.Key == nil {
@@ -102,7 +113,7 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		it.Value = it.value64
 	}
 	if it.document != nil && it.Value != nil {
-		warn(line, `ignored the field "json", because the line also has a value`)
+		return Pair{}, errors.New(`the line has both a value and the field "json": choose one with --omit`)
 	} else if it.document != nil {
 		it.Value = it.document
 	}
@@ -113,6 +124,8 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		return Pair{}, errors.New("missing key: " + expectedItem)
 	case it.Value == nil:
 		return Pair{}, errors.New("missing value: was the file written with --keys-only? Use --key to load whole objects as documents")
+	case len(unknown) > 0:
+		return Pair{}, fmt.Errorf("the field %.60q would be lost: use --key to load whole objects as documents, or --omit to drop the field", unknown[0])
 	}
 	return it.Pair, nil
 }
@@ -126,6 +139,15 @@ func isBase64(text []byte) bool {
 type item struct {
 	Pair
 	key64, value64, document []byte
+	// deadline is the field expires_at.
+	deadline time.Time
+}
+
+// itemFields are the known fields, apart from json. The last four are ignored: the cluster assigns new revisions and
+// versions, and a listing has a deadline only beside an expires_at that is not later.
+var itemFields = []string{
+	"key", "value", "key64", "value64", "lease", "evictable", "ttl", "trivet_expires_at", "expires_at",
+	"create_revision", "mod_revision", "version", "deadline",
 }
 
 func (it *item) set(name string, value []byte) (known bool, err error) {
@@ -138,6 +160,8 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 	switch null := string(value) == "null"; {
 	case name == "json":
 		it.document = value
+	case !slices.Contains(itemFields, name):
+		return false, nil
 	case null:
 	case name == "key" && value[0] != '"':
 		err = errors.New("expected a string")
@@ -161,9 +185,8 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		it.RealTime = realTime && it.TTL > 0
 	case name == "trivet_expires_at":
 		err = decode(&it.ExpiresAt, "an RFC 3339 time")
-	case name == "create_revision", name == "mod_revision", name == "version": // ignored: the cluster assigns new revisions and versions
-	default:
-		return false, nil
+	case name == "expires_at":
+		err = decode(&it.deadline, "an RFC 3339 time")
 	}
 	return true, err
 }

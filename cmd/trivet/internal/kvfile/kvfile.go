@@ -28,5 +28,10 @@ type Pair struct {
 // HasRunningTTL reports whether the pair has a real-time TTL that has already begun, and ends at ExpiresAt.
 func (p Pair) HasRunningTTL() bool { return p.RealTime && !p.ExpiresAt.IsZero() }
 
+// HasExpired reports whether the time at which the pair ends has passed.
+func (p Pair) HasExpired() bool {
+	return (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
+}
+
 // WarnFunc receives a warning about a line: input that was ignored, or that may not mean what the user intends.
 type WarnFunc func(line int, text string)

@@ -8,6 +8,8 @@ import (
 	"hash/maphash"
 	"io"
 	"slices"
+	"strings"
+	"time"
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/kvfile"
@@ -82,7 +84,8 @@ func (c *checker) verdict(ctx context.Context, err error) error {
 		return cli.Failf(cli.ExitUsage, "%s has %d bad rows: correct them, or list all with --dry-run --skip-bad-rows; nothing was loaded", name, bad)
 	case bad > 0 && !c.skipBadRows:
 		return cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", name, cli.Plural(bad, "bad row"))
-	case outside > 0 && outside+bad == c.input.totalRows:
+	// A plain load of nothing loses nothing, but a comparison would vouch for keys that it has not seen.
+	case outside > 0 && outside+bad == c.input.totalRows && (c.purpose == forComparing || strings.Contains(c.prefix, "*")):
 		return cli.Failf(cli.ExitUsage, "%s has no row to load under %q: check --prefix, which takes no wildcards; nothing was compared or written", name, c.prefix)
 	}
 	return nil
@@ -165,9 +168,14 @@ func (c *checker) allowsDuplicates() bool { return !c.isTable() && (c.overwrite 
 
 var sumSeed = maphash.MakeSeed()
 
-// sumOf returns a hash of a pair's value and expiry.
+// sumOf returns a hash of a pair's value, mark and expiry.
 func sumOf(p kvfile.Pair) int64 {
-	return int64(maphash.Bytes(sumSeed, p.Value) ^ maphash.Comparable(sumSeed, [2]int64{int64(p.TTL), p.ExpiresAt.UnixMilli()}))
+	type attributes struct {
+		ttl                 time.Duration
+		expiresMS           int64
+		realTime, evictable bool
+	}
+	return int64(maphash.Bytes(sumSeed, p.Value) ^ maphash.Comparable(sumSeed, attributes{p.TTL, p.ExpiresAt.UnixMilli(), p.RealTime, p.Evictable}))
 }
 
 func duplicatesError(err error) error {

@@ -157,11 +157,11 @@ func (c *comparer) merge(ctx context.Context, prefix string, found func(differen
 	// judge compares a row with its item, which is nil if the cluster lacks the key.
 	judge := func(row duplicates.Entry, it *connect.StreamedItem) error {
 		p, err := c.input.pairAt(row.Row)
-		expired := (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
+		expired := p.HasExpired()
 		switch {
 		case err != nil, c.leavesOutLeased(p):
 			return err
-		case it != nil && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it) &&
+		case it != nil && p.Evictable == it.Evictable && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it) &&
 			!c.lacksPause(p, it.Deadline) && !(c.renewsTTLs && hasRunDown(p, it)):
 			result.equal++
 		case it != nil && expired:

@@ -41,6 +41,9 @@ func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) erro
 		} else if !p.ExpiresAt.IsZero() {
 			ttl = fmt.Sprintf("  (expires %s)", p.ExpiresAt.UTC().Format(time.RFC3339Nano))
 		}
+		if p.Evictable {
+			ttl += "  (evictable)"
+		}
 		value := string(p.Value)
 		if !l.isTable() || strings.ContainsFunc(value, unicode.IsControl) { // JSON escapes only some control characters
 			value = connect.Printable(value)

@@ -3,6 +3,7 @@ package loadcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -16,7 +17,8 @@ import (
 // written it. That protects newer data, and lets an interrupted load be repeated.
 
 var (
-	errDiffers = errors.New("already has another value or expiry")
+	errDiffers     = errors.New("already has another value or expiry")
+	errMarkDiffers = fmt.Errorf("%w: only one of the key and the row is evictable", errDiffers)
 	// errKeyChanged means that a key must be read again.
 	errKeyChanged = errors.New("the key has changed since it was read")
 )
@@ -39,12 +41,14 @@ func (w *writer) putUnlessDifferent(ctx context.Context, p kvfile.Pair) error {
 	return errDiffers // another client keeps writing the key
 }
 
-// reconcile returns errDiffers unless an existing key has the value and the expiry of a pair. It never
-// rewrites the key, but restarts a TTL that equals the pair's, unless the pair says when it ends.
+// reconcile returns errDiffers unless an existing key has the value, the mark and the expiry of a pair. It
+// never rewrites the key, but restarts a TTL that equals the pair's, unless the pair says when it ends.
 func (w *writer) reconcile(ctx context.Context, p kvfile.Pair, item client.Item) error {
 	switch permanent := isPermanent(p); {
 	case !jsonobj.Equal(p.Value, item.Value), permanent != (item.Lease == 0):
 		return errDiffers
+	case p.Evictable != item.Evictable:
+		return errMarkDiffers
 	case permanent:
 		return nil
 	}
@@ -94,7 +98,7 @@ func (w *writer) renewTogether(ctx context.Context, group []kvfile.Pair, gets []
 	var keys []string
 	candidates := map[uint64]int{} // the index of a pair, by its key's lease
 	for i, p := range group {
-		if item := gets[i].Get.Item; p.TTL > 0 && !p.HasRunningTTL() && item.Lease != 0 && jsonobj.Equal(p.Value, item.Value) {
+		if item := gets[i].Get.Item; p.TTL > 0 && !p.HasRunningTTL() && item.Lease != 0 && p.Evictable == item.Evictable && jsonobj.Equal(p.Value, item.Value) {
 			keys, candidates[item.Lease] = append(keys, item.Key), i
 		}
 	}

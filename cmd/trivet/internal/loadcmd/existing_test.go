@@ -20,7 +20,7 @@ func TestALoadCanBeRepeatedButReplacesNothingWithoutMerge(t *testing.T) {
 	for i := range 4 {
 		file += fmt.Sprintf(`{"key":"%d","value":"v","at":%q}`+"\n", i, end.Format(time.RFC3339Nano))
 	}
-	for _, flags := range []string{"", "--ttl 1h", "--key {key}", "--key {key} --ttl 1h", "--key {key} --ttl-column at", "--key {key} --expiry-column at"} {
+	for _, flags := range []string{"--omit at", "--omit at --ttl 1h", "--key {key}", "--key {key} --ttl 1h", "--key {key} --ttl-column at", "--key {key} --expiry-column at"} {
 		_, err := s.DeleteRange(t.Context(), client.All())
 		require.NoError(t, err)
 		s.load(0, file[:strings.LastIndex(file, "{")], flags)
@@ -74,23 +74,14 @@ func TestALoadWithoutMergeNeitherChangesATTLNorDetachesALease(t *testing.T) {
 	}
 }
 
-func TestAnEmptyPipeIsLoadedOnlyIfNoRowsAreExpected(t *testing.T) {
-	s := newSyncSite(t)
-	status, _, stderr := loadRows(t, s.cluster, "")
-	require.Equal(t, cli.ExitUsage, status)
-	require.Contains(t, stderr, "--expect-rows 0")
-	status, _, _ = loadRows(t, s.cluster, "", "--expect-rows", "0")
-	require.Zero(t, status)
-}
-
-func TestAnInputWithoutRowsIsRefusedInEveryMode(t *testing.T) {
+func TestAnInputWithoutRowsIsRefusedOnlyIfRowsAreExpected(t *testing.T) {
 	s := newSyncSite(t)
 	for _, mode := range []string{"", "--dry-run", "--compare"} {
 		for _, text := range []string{"", "\n", "\ufeff"} {
-			require.Contains(t, s.load(cli.ExitUsage, text, "--key u/{id} "+mode), "--expect-rows 0")
-			s.load(0, text, "--key u/{id} --expect-rows 0 "+mode)
+			require.Contains(t, s.load(0, text, "--key u/{id} "+mode), "the input is empty")
+			s.load(cli.ExitUsage, text, "--key u/{id} --expect-rows 1 "+mode)
 		}
-		s.load(0, "id,n\n", "--key u/{id} "+mode) // the header shows that the export ran
+		s.load(0, "id,n\n", "--key u/{id} "+mode)
 		require.Contains(t, s.load(cli.ExitUsage, "id,n\n1,2\n", "--key u/{id} --prefix u/* "+mode), "no wildcards")
 	}
 }

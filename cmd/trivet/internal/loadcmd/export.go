@@ -27,11 +27,11 @@ func NewExport() *cobra.Command {
 		Short: "Write the documents under a prefix as table rows, in JSON Lines or CSV",
 		Long: `Write the documents under a prefix to standard output, one row each, all at one
 revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
-if the key expires, trivet_ttl if touch can renew it, and trivet_value if its
-value is not a JSON object. A binary key or value is in trivet_key64 or
-trivet_value64, as base64. trivet load --key '{trivet_key}' restores them.
---columns can name nested fields, such as /address/city. A table is for data
-that is kept, so it does not record whether a key is evictable.
+if the key expires, trivet_ttl if touch can renew it, trivet_evictable if it is
+evictable, and trivet_value if its value is not a JSON object. A binary key or
+value is in trivet_key64 or trivet_value64, as base64. To restore them, run
+trivet load --key '{trivet_key}' with --format json, csv or raw-csv.
+--columns can name nested fields, such as /address/city.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
 into a formula, number or date, and integers of more than 15 digits. Without
@@ -216,7 +216,7 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 	}
 	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
 	err := s.Each(ctx, func(it connect.StreamedItem) error {
-		p := kvfile.Pair{Key: bytesOf(it.Key, it.Key64), Value: bytesOf(it.Value, it.Value64), ExpiresAt: it.ExpiresAt}
+		p := kvfile.Pair{Key: bytesOf(it.Key, it.Key64), Value: bytesOf(it.Value, it.Value64), ExpiresAt: it.ExpiresAt, Evictable: it.Evictable}
 		switch {
 		case !e.w.Selected:
 		case it.Key == nil && !e.w.Columns.Has(rowfile.Key64Column):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 
 	"trivet/cmd/trivet/internal/kvfile"
@@ -75,8 +76,11 @@ func (in *checkedInput) each(ctx context.Context, visit func(kvfile.Pair) error)
 
 // rescanner returns a function that scans in again from its current offset, or nil unless in is a regular file.
 func (o *loadOptions) rescanner(in io.Reader) func(context.Context, rowVisitor) error {
-	file := regularFile(in)
-	if file == nil {
+	file, ok := in.(*os.File)
+	if !ok {
+		return nil
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
 	begin, err := file.Seek(0, io.SeekCurrent)

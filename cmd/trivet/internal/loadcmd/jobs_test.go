@@ -128,10 +128,10 @@ func (s simSite) export() []byte {
 // state describes each key's value and expiry. TTLs restart at a load, so they are rounded.
 func (s simSite) state() map[string]string {
 	state := map[string]string{}
-	require.NoError(s.t, kvfile.Read(bytes.NewReader(s.export()), func(p kvfile.Pair) error {
+	require.NoError(s.t, kvfile.Read(bytes.NewReader(s.export()), nil, func(p kvfile.Pair) error {
 		state[string(p.Key)] = fmt.Sprintf("%q %v %v", p.Value, p.TTL.Round(time.Hour), p.ExpiresAt)
 		return nil
-	}, func(int, string) { s.t.Error("an export draws a warning") }))
+	}))
 	return state
 }
 

@@ -32,14 +32,15 @@ func NewLoad() *cobra.Command {
 validated first. Invalid rows and duplicate keys are reported with their line,
 and nothing is loaded unless --skip-bad-rows is set.
 
-A key that already has another value or expiry is reported and left alone, and
-the exit status is 1. --merge overwrites such keys, and --if-absent skips them.
-An interrupted load is completed by the same command.
+A key that already has another value, expiry or evictable mark is reported and
+left alone, and the exit status is 1. --merge overwrites such keys, and
+--if-absent skips them. The same command completes an interrupted load.
 
 With --key, each row of a table becomes a JSON document. The input is CSV with a
-header, PostgreSQL's COPY text, JSON Lines or a JSON array. The dialect is
-detected and printed, and --format overrides it: tsv has no quotes, spreadsheet
-removes the apostrophes that mark text, and mongo converts mongoexport's types.
+header, PostgreSQL's COPY text, JSON Lines or a JSON array. Name it with
+--format: tsv has no quotes, spreadsheet removes the apostrophes that mark text,
+and mongo converts mongoexport's types. Without the flag, the format is guessed,
+and one value that suggests another format, such as NULL, stops the load.
 In the template, {id} stands for the column id, {id:08} pads it with zeros, and
 {/address/city} is a nested field. CSV columns are text unless --type is set.
 
@@ -61,15 +62,15 @@ prefix of --key or --prefix, or else the one that the file's keys share. With
 
 --sync makes the prefix of --key or --prefix equal to the file: it deletes the
 extra keys, and writes the missing and changed ones. It first validates the
-whole input, prints the counts, and asks for confirmation. With --yes or a pipe,
-it deletes keys only with --expect-rows. A key that changes after it was
-compared is reported and left alone, and the exit status is then 1.`,
-		Example: `  trivet load users.csv --key 'users/{id}' --type age=integer,joined=time
-  trivet load logins.jsonl --key 'logins/{token}' --expiry-column ends --dry-run
-  trivet load users.jsonl --key 'users/{id}' --sync --expect-rows 1952
-  trivet load users.jsonl --key 'users/{id}' --compare
+whole input, prints the counts, and asks for confirmation. To run it unattended,
+pass --yes and --expect-rows. A key that changes after it was compared is
+reported and left alone, and the exit status is then 1.`,
+		Example: `  trivet load users.csv --format csv --key 'users/{id}' --type age=integer
+  trivet load logins.jsonl --format json --key 'logins/{id}' --expiry-column ends
+  trivet load users.jsonl --format json --key 'users/{id}' --sync
+  trivet load users.jsonl --format json --key 'users/{id}' --compare
   trivet list --json >keys.json && trivet load keys.json
-  trivet load settings.csv --if-absent`,
+  trivet load settings.csv --format csv --if-absent`,
 		Args: cli.TakesNames(0, 1),
 	}
 	f.Flags = connect.AddConnectionFlags(cmd)
@@ -84,11 +85,11 @@ compared is reported and left alone, and the exit status is then 1.`,
 	flags.BoolVar(&f.dryRun, "dry-run", false, "validate it and print the first rows, without contacting the cluster")
 	flags.BoolVar(&f.compare, "compare", false, "list its differences from the cluster, and write nothing")
 	flags.BoolVar(&f.sync, "sync", false, "write only its differences from the cluster, and delete the extra keys under its prefix")
-	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation")
+	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation; requires --expect-rows")
 	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "write nothing unless it has exactly this `number` of rows, not counting a header")
 	flags.BoolVar(&f.keepRevision, "keep-revision", false, "with jobs from another cluster: do not advance the revision or compact the history")
 	f.rows.add(cmd)
-	fileFlags := append([]string{"merge", "key", "ttl", "ttl-pauses", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)
+	fileFlags := append([]string{"merge", "key", "ttl", "ttl-pauses", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "omit", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)
 	for _, name := range fileFlags {
 		cli.NotFromEnv(cmd, name) // these flags describe one file, and TRIVET_TTL or TRIVET_MERGE may be set for another command
 	}

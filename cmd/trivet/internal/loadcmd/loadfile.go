@@ -146,13 +146,3 @@ func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, e
 	l.format = *o
 	return l, nil
 }
-
-// regularFile returns in as a file if it is a regular file, which can be read twice. Otherwise it returns nil.
-func regularFile(in io.Reader) *os.File {
-	if file, ok := in.(*os.File); ok {
-		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-			return file
-		}
-	}
-	return nil
-}

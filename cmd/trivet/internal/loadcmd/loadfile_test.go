@@ -181,7 +181,7 @@ func TestRejectedRowsDoNotKeepTheOthersFromLoading(t *testing.T) {
 	file := `{"key":"u/1","value":{"n":1},"n":1}` + "\n" + `{"key":"u/2","value":{"n":"x"},"n":"x"}` + "\n" +
 		`{"key":"u/3","value":"` + strings.Repeat("x", store.DefaultMaxValueBytes+1) + `"}` + "\n" + `{"key":"u/4","value":{"n":4},"n":4}`
 	s.put("u/new", `{"n":1}`)
-	for _, flags := range []string{"", "--if-absent", "--key {key}", "--key {key} --if-absent"} {
+	for _, flags := range []string{"--omit n", "--omit n --if-absent", "--key {key}", "--key {key} --if-absent"} {
 		out := s.load(cli.ExitNo, file, flags)
 		require.Contains(t, out, "loaded 1 keys\nleft out 3 that the cluster rejected\n")
 		require.Regexp(t, "line 1: .*not_unique", out)

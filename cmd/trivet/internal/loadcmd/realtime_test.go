@@ -33,7 +33,7 @@ func TestEveryExportKeepsTheKindAndTheDeadlinesOfATTL(t *testing.T) {
 		_, err := s.DeleteRange(t.Context(), client.Prefix("k/"))
 		require.NoError(t, err)
 
-		for _, mode := range []string{" --if-absent", "", " --compare", " --sync --yes"} { // none may restart the TTL
+		for _, mode := range []string{" --if-absent", "", " --compare", " --sync --yes --expect-rows 3"} { // none may restart the TTL
 			s.load(0, file, flags+mode)
 			require.WithinDuration(t, end, s.lease("k/a").Deadline, 0, format+mode)
 			require.Zero(t, s.lease("k/beat").Deadline, format+mode)
@@ -41,7 +41,7 @@ func TestEveryExportKeepsTheKindAndTheDeadlinesOfATTL(t *testing.T) {
 		touched, err := s.Touch(t.Context(), "k/a")
 		require.NoError(t, err)
 		require.Equal(t, 24*time.Hour, touched.TTL)
-		s.load(0, file, flags+" --sync --yes")
+		s.load(0, file, flags+" --sync --yes --expect-rows 3")
 		require.Greater(t, s.lease("k/a").Remaining, 2*time.Hour, "a sync does not undo a touch")
 
 		s.put("k/a", "1", client.WithTTL(24*time.Hour), client.TTLPauses())

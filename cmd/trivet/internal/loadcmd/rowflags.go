@@ -27,7 +27,7 @@ type rowFlags struct {
 }
 
 // keyOnlyFlags are the flags that require --key.
-var keyOnlyFlags = []string{"type", "omit", "ttl-column", "expiry-column", "null", "decimal-mark", "date-order", "timezone"}
+var keyOnlyFlags = []string{"type", "ttl-column", "expiry-column", "null", "decimal-mark", "date-order", "timezone"}
 
 var dialects = map[string]rowfile.Dialect{
 	"csv": rowfile.CSV, "raw-csv": rowfile.UnmarkedCSV, "spreadsheet": rowfile.MarkedCSV, "tsv": rowfile.TSV, "copy": rowfile.Copy, "mongo": rowfile.MongoDB,
@@ -37,9 +37,9 @@ var dialects = map[string]rowfile.Dialect{
 func (f *rowFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.key, "key", "", "load each row as a JSON document, under a key built from this `template`")
-	f.format = cli.ChoiceFlag(cmd, "format", "dialect of the table", "auto", "csv", "raw-csv", "spreadsheet", "tsv", "copy", "json", "mongo")
+	f.format = cli.ChoiceFlag(cmd, "format", "format of the input; always set it in a script", "auto", "csv", "raw-csv", "spreadsheet", "tsv", "copy", "json", "mongo")
 	flags.StringSliceVar(&f.types, "type", nil, "column types as `COLUMN=TYPE`: text (the default), integer, decimal, boolean, time, date or json")
-	flags.StringSliceVar(&f.omit, "omit", nil, "`columns` to leave out of the documents")
+	flags.StringSliceVar(&f.omit, "omit", nil, "`columns` or fields to leave out")
 	flags.StringVar(&f.ttlColumn, "ttl-column", "", "`column` with each row's TTL, or the time from which to compute it")
 	flags.StringVar(&f.expiryColumn, "expiry-column", "", "`column` with the fixed time at which each row expires")
 	cmd.MarkFlagsMutuallyExclusive("ttl-column", "expiry-column")

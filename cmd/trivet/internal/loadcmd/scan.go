@@ -26,7 +26,7 @@ type scanResult struct {
 	dialect   string
 	totalRows int64
 	count     readCounts
-	// unterminated is set if the input ends in an unquoted field, which may be truncated.
+	// unterminated is set if the input is a table whose last row has no line ending, and may be truncated.
 	unterminated bool
 	// hasJobs is set if a key under --prefix belongs to a job and is not its payload, even if it is left out.
 	hasJobs bool
@@ -92,9 +92,7 @@ func (o *loadOptions) scan(ctx context.Context, in io.Reader, v rowVisitor) (s s
 		return nil
 	}, v.warn)
 	if errors.Is(err, rowfile.ErrEmpty) {
-		if o.expectedRows == nil {
-			return s, fmt.Errorf("%w: check the command that wrote it, or pass --expect-rows 0", err)
-		}
+		v.warn(1, "the input is empty: check the command that wrote it")
 		err = nil
 	}
 	if err == nil && o.expectedRows != nil && uint64(s.totalRows) != *o.expectedRows {

@@ -49,6 +49,9 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	if err != nil {
 		return err
 	}
+	if confirmed && l.expectedRows == nil {
+		return cli.Failf(cli.ExitUsage, "--sync --yes requires --expect-rows, because it would delete the keys that a truncated input lacks; nothing was written")
+	}
 	input, err := l.checkForComparison(ctx, in, prefix)
 	if err != nil {
 		return err
@@ -94,14 +97,12 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		return err
 	}
 	switch {
+	case input.unterminated:
+		return cli.Failf(cli.ExitUsage, "%s may have ended early, because its last row has no line ending: add one if the row is complete; nothing was written", l.log.name)
 	case len(deletes)+len(puts) == 0:
 		return nil
 	case result.equal == 0 && len(puts) == 0:
 		return cli.Failf(cli.ExitUsage, "%s has no row to load under %q, so --sync would empty that prefix: if you intend that, use trivet delete --prefix; nothing was written", l.log.name, prefix)
-	case len(deletes) > 0 && l.expectedRows == nil && (confirmed || regularFile(in) == nil):
-		return cli.Failf(cli.ExitUsage, "%s may have ended early, so with --yes or a pipe, --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
-	case input.unterminated:
-		return cli.Failf(cli.ExitUsage, "%s may have ended early, because its last row has no line ending: add one if the row is complete; nothing was written", l.log.name)
 	case !confirmed:
 		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", cli.Plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
 			return err
@@ -124,7 +125,7 @@ func confirmSync(ctx context.Context, cmd *cobra.Command, changes string) error 
 	const declined = "nothing was written"
 	answer := make(chan error, 1)
 	go func() {
-		answer <- cli.Ask(cmd, "Write "+changes+"?", "this would write "+changes+": confirm with --yes", declined)
+		answer <- cli.Ask(cmd, "Write "+changes+"?", "this would write "+changes+": confirm with --yes and --expect-rows", declined)
 	}()
 	select {
 	case err := <-answer:

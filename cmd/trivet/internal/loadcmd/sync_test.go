@@ -58,6 +58,12 @@ func (s *syncSite) load(want int, text, flags string) string {
 	return s.output.String() + stderr
 }
 
+// loadCounted is load with --expect-rows, for a file that has one row on each line.
+func (s *syncSite) loadCounted(want int, text, flags string) string {
+	s.t.Helper()
+	return s.load(want, text, fmt.Sprint(flags, " --expect-rows ", strings.Count(strings.TrimSpace(text), "\n")+1))
+}
+
 func (s *syncSite) put(key, value string, options ...client.PutOption) {
 	_, err := s.Put(s.t.Context(), key, []byte(value), options...)
 	require.NoError(s.t, err)
@@ -117,7 +123,7 @@ func TestSyncCorrectsExpiry(t *testing.T) {
 	}
 	for _, expiry := range []string{"", `,"ttl":"1h"`, `,"ttl":"2h"`, `,"ttl":"30m"`, at(time.Hour), at(time.Hour + time.Second), `,"ttl":"1h"`, ""} {
 		file := `{"key":"a/1","value":"x"` + expiry + "}"
-		require.Contains(t, s.load(cli.ExitDone, file, "--sync --prefix a/ --yes"), "wrote 1 key", expiry)
+		require.Contains(t, s.loadCounted(cli.ExitDone, file, "--sync --prefix a/ --yes"), "wrote 1 key", expiry)
 		s.load(cli.ExitDone, file, "--compare")
 	}
 }
@@ -175,17 +181,17 @@ func TestOnlyThePrefixOfTheTemplateLetsASyncDeleteOtherData(t *testing.T) {
 
 func TestDoubtfulInputChangesNothing(t *testing.T) {
 	s, part := newSyncSite(t), numbered(2, func(id int) int { return -id })
-	s.load(cli.ExitDone, numbered(5, identity), syncUsers)
+	s.loadCounted(cli.ExitDone, numbered(5, identity), syncUsers)
 	before := s.items()
 	for _, c := range []struct{ file, flags, says string }{
-		{"", syncUsers, "the input is empty"},
+		{"", syncUsers + " --expect-rows 5", "found 0 rows"},
 		{"", syncUsers + " --expect-rows 0", "would empty"},
 		{"id,n\n", syncUsers + " --expect-rows 0", "would empty"},
-		{"other,1\n", "--sync --yes --prefix u/", "no row to load under"},
-		{part + `{"id":2,"n`, syncUsers, "line 3"},
-		{part, syncUsers, "only with --expect-rows"},
+		{"other,1\n", "--sync --yes --expect-rows 1 --prefix u/", "no row to load under"},
+		{part + `{"id":2,"n`, syncUsers + " --expect-rows 3", "line 3"},
+		{part, syncUsers, "requires --expect-rows"},
 		{"id,n\n0,12", syncUsers + " --expect-rows 1 --type n=integer", "no line ending"},
-		{part + part, syncUsers, "duplicate key"},
+		{part + part, syncUsers + " --expect-rows 4", "duplicate key"},
 		{part, syncUsers + " --expect-rows 5", "found 2 rows, but --expect-rows is 5"},
 		{part, "--key u/{id} --expect-rows 1", "found 2 rows"},
 		{part, syncUsers + " --skip-bad-rows", "skipped rows"},
@@ -195,9 +201,9 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 		{part, "--sync --yes --key {id}", "needs a prefix"},
 		{"u/1,{}", "--sync --yes", "needs a prefix"},
 		{part, "--sync --yes --key u{id}", "do not fit --key"},
-		{part, "--sync --yes --key u/{id}/profile", "do not fit --key"},
-		{part, "--sync --yes --key u/{id}/orders/{n}", "do not fit --key"},
-		{part, "--sync --yes --key u/{id}/{n}", `found "u/0"`},
+		{part, "--sync --yes --expect-rows 2 --key u/{id}/profile", "do not fit --key"},
+		{part, "--sync --yes --expect-rows 2 --key u/{id}/orders/{n}", "do not fit --key"},
+		{part, "--sync --yes --expect-rows 2 --key u/{id}/{n}", `found "u/0"`},
 		{part, "--sync --yes --key queues/mail/{id}", "manages"},
 		{"p1,1", "--sync --yes --prefix p", "manages"},
 	} {
@@ -210,7 +216,7 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	}
 	require.Equal(t, before, s.items())
 
-	require.Contains(t, s.load(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
+	require.Contains(t, s.loadCounted(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
 	s.put("u/x/1/orders/1", "{}")
 	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n --expect-rows 2"), "deleted 1")
 	status, stderr := clitest.Execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --prefix u/ --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
@@ -266,8 +272,8 @@ func TestSyncMovesUniqueValuesAndRecreatesAKeyOnlyInALongCycle(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSyncSite(t)
-			s.load(cli.ExitDone, numbered(rows, identity), syncUsers)
-			s.load(cli.ExitDone, numbered(rows, c.n), syncUsers)
+			s.loadCounted(cli.ExitDone, numbered(rows, identity), syncUsers)
+			s.loadCounted(cli.ExitDone, numbered(rows, c.n), syncUsers)
 			s.load(cli.ExitDone, numbered(rows, c.n), "--key u/{id} --compare")
 			recreated := 0
 			for _, item := range s.items() {
@@ -283,19 +289,19 @@ func TestSyncMovesUniqueValuesAndRecreatesAKeyOnlyInALongCycle(t *testing.T) {
 func TestSyncDoesNotOpenACycleThatItCannotClose(t *testing.T) {
 	const rows = groupRows + 2
 	s := newSyncSite(t)
-	s.load(cli.ExitDone, numbered(rows, identity), syncUsers)
+	s.loadCounted(cli.ExitDone, numbered(rows, identity), syncUsers)
 	s.afterComparison = func() { s.put("u/50", `{"id":50,"n":50,"live":true}`) }
-	out := s.load(cli.ExitNo, numbered(rows, func(id int) int { return (id + 1) % rows }), syncUsers)
+	out := s.loadCounted(cli.ExitNo, numbered(rows, func(id int) int { return (id + 1) % rows }), syncUsers)
 	require.Equal(t, rows, len(s.items()))
 	require.Contains(t, out, `left "u/50" alone`)
 }
 
 func TestSyncKeepsTheDocumentOfARejectedRow(t *testing.T) {
 	s := newSyncSite(t)
-	s.load(cli.ExitDone, numbered(5, identity), syncUsers)
+	s.loadCounted(cli.ExitDone, numbered(5, identity), syncUsers)
 	before := s.items()
 	for _, invalid := range []string{"", `{"id":5,"n":"x"}`} {
-		out := s.load(cli.ExitNo, numbered(5, func(id int) int { return []int{4, 1, 1, 3, 0}[id] })+invalid, syncUsers)
+		out := s.loadCounted(cli.ExitNo, numbered(5, func(id int) int { return []int{4, 1, 1, 3, 0}[id] })+invalid, syncUsers)
 		require.Regexp(t, "line 3: .*not_unique", out)
 		require.Equal(t, before["u/2"], s.items()["u/2"])
 		require.Equal(t, `{"id":0,"n":4}`, string(s.items()["u/0"].Value))
@@ -305,18 +311,18 @@ func TestSyncKeepsTheDocumentOfARejectedRow(t *testing.T) {
 func TestSyncStopsWhenSpaceRunsOutAndCanFreeIt(t *testing.T) {
 	s := newSyncSite(t, trivettest.Quota(1<<20))
 	large := strings.ReplaceAll(numbered(40, identity), "}", `,"text":"`+strings.Repeat("x", 50<<10)+`"}`)
-	require.Regexp(t, "quota.*the same command syncs the rest", s.load(cli.ExitUnserved, large, syncUsers))
+	require.Regexp(t, "quota.*the same command syncs the rest", s.loadCounted(cli.ExitUnserved, large, syncUsers))
 	s.load(cli.ExitDone, numbered(3, identity), syncUsers+" --expect-rows 3")
 
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "absent"))
-	require.Contains(t, s.load(cli.ExitUsage, numbered(1, identity), syncUsers), "set TMPDIR")
+	require.Contains(t, s.loadCounted(cli.ExitUsage, numbered(1, identity), syncUsers), "set TMPDIR")
 	require.Len(t, s.items(), 3)
 }
 
 func TestAPrefixThatSelectsNoRowIsAnError(t *testing.T) {
 	s := newSyncSite(t)
 	s.put("u/0", "{}")
-	for _, mode := range []string{"--compare", "--compare --if-absent", "--sync --yes"} {
+	for _, mode := range []string{"--compare", "--compare --if-absent", "--sync"} {
 		require.Contains(t, s.load(cli.ExitUsage, `{"key":"u/0","value":"new"}`, "--prefix u/* "+mode), `no row to load under "u/*"`)
 		require.Contains(t, s.load(cli.ExitUsage, numbered(2, func(id int) int { return id }), "--key u/{id} --prefix u/* "+mode), `no row to load under "u/*"`)
 		s.load(0, "", "--prefix empty/ --expect-rows 0 "+mode)
@@ -352,5 +358,5 @@ func TestOnlyASyncCountsATTLThatHasRunDownAsChanged(t *testing.T) {
 	s.put("cart", "x", client.WithTTL(18*time.Second))
 	const row = `{"key":"cart","value":"x","ttl":"20s"}`
 	s.load(0, row, "--prefix cart --compare")
-	require.Contains(t, s.load(0, row, "--prefix cart --sync --yes"), "wrote 1 key")
+	require.Contains(t, s.loadCounted(0, row, "--prefix cart --sync --yes"), "wrote 1 key")
 }

@@ -48,7 +48,10 @@ func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, wa
 		c.numbers[spell(name)] = &numberParser{mark: o.DecimalMark, pointIsDecimal: pointIsDecimal}
 	}
 	for _, name := range o.Omit {
-		c.omit[spell(name)] = true
+		if name != EvictableColumn { // the file may lack it
+			name = spell(name)
+		}
+		c.omit[name] = true
 	}
 	if c.ttlColumn = o.TTLColumn; o.TTLColumn != "" && o.TTLColumn != TTLColumn {
 		c.ttlColumn = spell(o.TTLColumn)
@@ -82,6 +85,9 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	if err := c.setExpiry(&row, members); err != nil {
 		return Row{}, err
 	}
+	if !c.omit[EvictableColumn] {
+		row.Evictable, _ = evictableMark(members)
+	}
 	if value := jsonobj.Lookup(members, ValueColumn); value != nil && string(value) != "null" {
 		source = []byte(jsonobj.Unquote(value))
 		// A program that quotes every field of an export turns the absent value of a document into an empty string.
@@ -112,10 +118,25 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	return row, jsonobj.CheckDocument(row.Value)
 }
 
+// evictableMark returns the value of EvictableColumn. ok is false if that is neither empty nor a boolean.
+func evictableMark(members []jsonobj.Member) (evictable, ok bool) {
+	value := jsonobj.Lookup(members, EvictableColumn)
+	if isEmpty(value) {
+		return false, true
+	}
+	evictable, ok = booleans[strings.ToLower(strings.TrimSpace(jsonobj.Unquote(value)))]
+	return evictable, ok
+}
+
 // isField reports whether a reserved name is a field of the row's document. Exports up to release 0.8 can have fields
 // named like Key64Column and Value64Column. Later ones use the first only in place of KeyColumn, and the second only
-// for a value that is not text, in a row without fields.
+// for a value that is not text, in a row without fields. Exports up to release 0.10 can have a field named like
+// EvictableColumn.
 func (c *converter) isField(members []jsonobj.Member, name string) bool {
+	if name == EvictableColumn {
+		_, isMark := evictableMark(members)
+		return !isMark
+	}
 	if name != Key64Column && name != Value64Column || isEmpty(scalar(members, KeyColumn)) {
 		return false
 	}

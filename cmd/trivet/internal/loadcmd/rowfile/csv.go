@@ -160,7 +160,7 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 			}
 		case strings.Contains(f.text, `\`):
 			if _, usual := unescape([]byte(f.text), '\t'); usual {
-				return errors.New("a backslash may be an escape: use --format copy if PostgreSQL's COPY wrote the file, or --format csv to keep it")
+				return errors.New("a backslash may be an escape: use --format copy if PostgreSQL's COPY or MySQL's INTO OUTFILE wrote the file, --format copy --null NULL if mysql --batch did, or --format csv to keep it")
 			}
 		}
 	}
@@ -271,11 +271,13 @@ func (t *table) value(name string, f field, line int) []byte {
 		}
 		return null
 	}
-	if _, typed := t.types[name]; !typed && !f.quoted && !t.omit[name] && t.dialect != Copy {
-		switch {
-		case (f.text == copyNull || f.text == "NULL") && t.Dialect == Detected && t.Null == "":
+	if _, typed := t.types[name]; !typed && !f.quoted && !t.omit[name] {
+		switch mayBeNull := (f.text == copyNull && t.dialect != Copy || f.text == "NULL") && t.Null == ""; {
+		case mayBeNull && (t.Dialect != Detected || t.dialect == Copy):
+			t.warn(line, fmt.Sprintf("kept the text %s in column %.60q: use --null '%[1]s' if it means null", f.text, name))
+		case mayBeNull:
 			t.doubt = fmt.Errorf("column %.60q has %s: use --null '%[2]s' if it means null, or --format csv if it is text", name, f.text)
-		case strings.TrimSpace(f.text) != f.text:
+		case t.dialect != Copy && strings.TrimSpace(f.text) != f.text:
 			t.warn(line, fmt.Sprintf("kept the spaces around a value in column %.60q", name))
 		}
 	}
@@ -290,9 +292,7 @@ func (t *table) value(name string, f field, line int) []byte {
 			t.warn(line, "removed a leading apostrophe, as for a file of trivet export: use --format raw-csv to keep it")
 		}
 		f.text = strings.TrimPrefix(f.text, textMark)
-	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text) && !t.ownExport:
-		t.doubt = fmt.Errorf("a value in column %.60q begins with an apostrophe: use --format spreadsheet if that marks text, or --format csv to keep it", name)
-	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text): // an export in RawCSV
+	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text):
 		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))
 	}
 	return jsonobj.AppendString(make([]byte, 0, len(f.text)+strings.Count(f.text, `"`)+2), f.text)

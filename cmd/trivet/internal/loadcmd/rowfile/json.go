@@ -71,6 +71,15 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 	if escapes.doubledAt != 0 && !escapes.single && o.Dialect == Detected && !slices.Contains(firstNames, KeyColumn) {
 		return fmt.Errorf(`line %d: every backslash in the file is doubled: use --format copy if COPY or \copy wrote it, and otherwise --format json`, escapes.doubledAt)
 	}
+	// An optional field may be missing from all rows of one day's file. Only its type is harmless to misspell.
+	unseen = slices.DeleteFunc(unseen, func(name string) bool {
+		_, typed := o.Types[name]
+		optional := typed && o.Dialect != Detected && firstNames != nil && !slices.Contains(o.Omit, name) && name != o.TTLColumn && name != o.ExpiryColumn
+		if optional {
+			warn(1, fmt.Sprintf("no row has the field %q of --type", name))
+		}
+		return optional
+	})
 	if len(unseen) > 0 && firstNames != nil {
 		var limit string
 		if strings.ContainsAny(jsonobj.TopLevel(unseen[0]), "./") {

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"trivet/cmd/trivet/internal/kvfile"
@@ -20,9 +19,7 @@ var jsonArray = regexp.MustCompile(`^\s*\[\s*(\{|\]\s*$)`)
 func readPairs(in *bufio.Reader, head []byte, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
 	switch {
 	case bytes.HasPrefix(bytes.TrimSpace(head), []byte("{")):
-		return kvfile.Read(in, func(p kvfile.Pair) error {
-			return visit(Row{Pair: p, Expired: p.HasRunningTTL() && time.Until(p.ExpiresAt) <= 0})
-		}, warn)
+		return kvfile.Read(in, o.Omit, func(p kvfile.Pair) error { return visit(Row{Pair: p, Expired: p.HasExpired()}) })
 	case jsonArray.Match(head):
 		return fmt.Errorf("line 1: found a JSON array, expected one object per line: use --key to load its elements as documents, or convert it with jq -c '.[]'; if the values are in base64, as those of consul kv export are, use %s", kvfile.ConsulFilter)
 	case o.Dialect == PlainJSON:

@@ -139,21 +139,19 @@ func TestReadParsesTTLsAndJSONValuesInJSONLines(t *testing.T) {
 	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1s and 3650 days`)
 }
 
-func TestReadWarnsOnlyOfIgnoredFields(t *testing.T) {
-	for file, want := range map[string]string{
-		`{"key":"a","value":"x","ttl":-1}`:                `^$`,
-		`{"key":"a","flags":0,"value":"a b"}`:             `^1 ignored the field "flags"`,
-		`a:1,"{""a"":""\n""}"`:                            `^$`,
-		`a:1,\xdeadbeef`:                                  `^$`,
-		`a:1,C:\temp`:                                     `^$`,
-		"color,blue\nsize,12\nk1,2\n":                     `^$`,
-		"key,value\nid,email\n1,2\n":                      `^$`,
-		`{"key":"a","value":"x","version":2,"owner":"b"}`: `^1 ignored the field "owner"[^\n]*\n$`,
+func TestOrdinaryPairsDrawNoWarning(t *testing.T) {
+	for _, file := range []string{
+		`{"key":"a","value":"x","ttl":-1}`,
+		`a:1,"{""a"":""\n""}"`,
+		`a:1,\xdeadbeef`,
+		`a:1,C:\temp`,
+		"color,blue\nsize,12\nk1,2\n",
+		"key,value\nid,email\n1,2\n",
 	} {
 		var got strings.Builder
 		warn := func(line int, text string) { fmt.Fprintln(&got, line, text) }
 		require.NoError(t, eachPair(file, func(Row) error { return nil }, warn))
-		require.Regexp(t, want, got.String(), file)
+		require.Empty(t, got.String(), file)
 	}
 }
 

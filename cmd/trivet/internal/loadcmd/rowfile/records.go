@@ -22,7 +22,7 @@ type field struct {
 type record struct {
 	fields []field
 	line   int
-	// unterminated is set if the input ends in an unquoted field.
+	// unterminated is set if the input ends without a line ending.
 	unterminated bool
 	// err is a syntax error that does not affect later records.
 	err error
@@ -54,6 +54,8 @@ type recordReader struct {
 	detected bool
 	// trim removes spaces around fields.
 	trim bool
+	// crIsData is set for Copy if the first line ends with a line feed alone. MySQL does not escape carriage returns.
+	crIsData bool
 	// lines is the number of lines read completely.
 	lines int
 	// escaped lists the fields of the last record that had a backslash escape.
@@ -72,6 +74,11 @@ var errAfterQuote = errors.New(`unexpected text after a closing quote: write a q
 func (r *recordReader) next() (record, error) {
 	if _, err := r.in.Peek(1); err != nil {
 		return record{}, r.readError(err)
+	}
+	if r.dialect == Copy && r.lines == 0 {
+		start, _ := r.in.Peek(r.in.Buffered())
+		line, _, found := bytes.Cut(start, []byte("\n"))
+		r.crIsData = found && !bytes.HasSuffix(line, []byte("\r"))
 	}
 	if r.dialect == Copy && r.atEndMarker() {
 		return record{}, r.readEnd()
@@ -116,14 +123,14 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 			if escaped, r.text = false, append(r.text, c); c == '\n' {
 				r.lines++
 			}
-		case err == io.EOF, c == r.separator, c == '\n', c == '\r':
+		case err == io.EOF, c == r.separator, c == '\n', c == '\r' && !r.crIsData:
 			if c == '\r' {
 				r.skip('\n')
 			}
 			if last = c != r.separator; last {
 				r.lines++
 			}
-			rec.unterminated = err == io.EOF && !quoted
+			rec.unterminated = err == io.EOF
 			r.addField(rec, quoted)
 			return last, nil
 		case c == ' ' && (quoted || r.trim && len(r.text) == 0):

@@ -43,7 +43,7 @@ const (
 
 // Options describes a file and the documents to build from it.
 type Options struct {
-	// Key is nil for a list of keys and values, to which only Dialect, Columns, Separator and Encoding apply.
+	// Key is nil for a list of keys and values, to which only Dialect, Omit, Columns, Separator and Encoding apply.
 	Key     Template
 	Dialect Dialect
 	// Recognized, if set, is called with a description of the file's format before the first row.
@@ -88,6 +88,7 @@ func (o *Options) named() []string {
 	if o.ExpiryColumn != "" {
 		names = append(names, o.ExpiryColumn)
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == EvictableColumn }) // an export has it only if some key is evictable
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -99,7 +100,7 @@ type Row struct {
 	Expired bool
 	// Padded reports whether the key or value in a table of two columns begins or ends with a space or tab.
 	Padded bool
-	// Unterminated is set if the file ends in an unquoted field of this row, which may therefore be truncated.
+	// Unterminated is set if the file ends without a line ending in this row, which may therefore be truncated.
 	Unterminated bool
 	// Err is set if the row is invalid. Only Line is meaningful then.
 	Err error

@@ -20,6 +20,8 @@ const (
 	ExpiresColumn = "trivet_expires_at"
 	// TTLColumn has the full TTL of a key that touch can renew, as written by kvfile.FormatTTL.
 	TTLColumn = "trivet_ttl"
+	// EvictableColumn is true for an evictable key, and absent for any other.
+	EvictableColumn = "trivet_evictable"
 	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Splitter rejects, or that has
 	// a field named like one of these columns.
 	ValueColumn = "trivet_value"
@@ -30,7 +32,8 @@ const (
 )
 
 func isReserved(name string) bool {
-	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == ValueColumn || name == Key64Column || name == Value64Column
+	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == EvictableColumn ||
+		name == ValueColumn || name == Key64Column || name == Value64Column
 }
 
 // isText reports whether a key or value can be written without base64.
@@ -63,6 +66,9 @@ func (w *Writer) Fields(p kvfile.Pair) (row []jsonobj.Member) {
 	}
 	if p.TTL > 0 {
 		row = append(row, text(TTLColumn, kvfile.FormatTTL(p)))
+	}
+	if p.Evictable {
+		row = append(row, jsonobj.Member{Name: EvictableColumn, Value: []byte("true")})
 	}
 	if document, members := w.splitter.SplitShared(p.Value); document != nil && !w.wantsWholeValues() &&
 		!slices.ContainsFunc(members, func(m jsonobj.Member) bool { return isReserved(m.Name) }) {
