@@ -238,6 +238,7 @@ func TestAScheduledLoadWorksEveryNightOrNever(t *testing.T) {
 			s.load(0, night, "--key f/{id} --format json --type deleted=date --prefix f/1 "+mode)
 		}
 	}
+	require.Contains(t, s.load(0, "id,n\n1,2\nTotal,2\n", "--key y/{id} --format csv --dry-run"), "row of totals")
 	require.Contains(t, s.load(0, "id,year\n1,'99\n", "--key y/{id}"), "kept a leading apostrophe")
 	require.Contains(t, s.load(cli.ExitUsage, `{"id":1}`, "--key g/{id} --sync --yes"), "--expect-rows")
 	for _, last := range []string{"a", `"a,b"`} {

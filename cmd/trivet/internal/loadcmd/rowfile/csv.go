@@ -238,9 +238,12 @@ func (t *table) row(rec record) (Row, error) {
 	case strings.HasPrefix(rec.fields[0].text, "\ufeff"):
 		return Row{}, errors.New("the row starts with a byte order mark: load concatenated files separately")
 	}
-	if first := strings.TrimRight(rec.fields[0].text, ": "); t.Dialect == Detected && t.dialect == CSV && !t.ownExport &&
+	if first := strings.TrimRight(rec.fields[0].text, ": "); t.dialect == CSV && !t.ownExport &&
 		slices.ContainsFunc(totalLabels, func(label string) bool { return strings.EqualFold(first, label) }) {
-		return Row{}, errors.New("this looks like a row of totals: use --format csv if it is data")
+		if t.Dialect == Detected {
+			return Row{}, errors.New("this looks like a row of totals: use --format csv if it is data")
+		}
+		t.warn(rec.line, "this looks like a row of totals, but was read as data")
 	}
 	t.members = t.members[:0]
 	for i, f := range rec.fields {
