@@ -2,29 +2,14 @@
 import { Queue, Worker } from 'bullmq';
 import Redis from 'ioredis';
 import { Trivet } from '../src/index.js';
+import { callRate, compare, together } from './compare.js';
 
-const rounds = 3;
-const roundMs = 1000;
 const keys = 2000;
-const jobs = 10_000;
 const connection = { host: '127.0.0.1', port: Number(process.env.REDIS_PORT) };
 const trivet = new Trivet();
 const redis = new Redis(connection);
 const document = { name: 'x'.repeat(200), size: 4 };
 const key = () => `k/${Math.floor(Math.random() * keys)}`;
-
-/** @type {(callers: number, caller: () => Promise<void>) => Promise<unknown>} */
-const together = (callers, caller) => Promise.all(Array.from({ length: callers }, caller));
-
-/** @type {(callers: number, call: () => Promise<unknown>) => Promise<number>} */
-async function callRate(callers, call) {
-  const began = performance.now();
-  let calls = 0;
-  await together(callers, async () => {
-    for (; performance.now() - began < roundMs; calls++) await call();
-  });
-  return (calls * 1000) / (performance.now() - began);
-}
 
 /**
  * Enqueues jobs and then runs them. `work` starts a worker, and returns the function that stops it.
@@ -32,6 +17,7 @@ async function callRate(callers, call) {
  */
 async function jobRate(callers, { enqueue, work }) {
   const began = performance.now();
+  const jobs = callers > 1 ? 10_000 : 1000;
   let [unsent, unfinished] = [jobs, jobs];
   await together(callers, async () => {
     while (unsent-- > 0) await enqueue();
@@ -46,16 +32,6 @@ async function jobRate(callers, { enqueue, work }) {
   return (jobs * 1000) / (ended - began);
 }
 
-/** The systems take turns, so that other load affects both alike. The median leaves out the warm-up. */
-async function compare(name, callers, rate, ...systems) {
-  const rates = systems.map(() => []);
-  for (let round = 0; round < rounds; round++) {
-    for (const [i, system] of systems.entries()) rates[i].push(await rate(callers, system));
-  }
-  const [ours, theirs] = rates.map((each) => Math.round(each.sort((a, b) => a - b)[rounds >> 1]));
-  console.log(`| Node | ${name} | ${callers} | ${ours} | ${theirs} | ${(ours / theirs).toFixed(2)} |`);
-}
-
 for (let i = 0; i < keys; i++)
   await Promise.all([trivet.put(`k/${i}`, document), redis.set(`k/${i}`, JSON.stringify(document))]);
 const calls = {
@@ -64,31 +40,32 @@ const calls = {
   add: [() => trivet.add(`n/${key()}`), () => redis.incr(`n/${key()}`)],
 };
 for (const callers of [64, 1]) {
-  for (const [name, systems] of Object.entries(calls)) await compare(name, callers, callRate, ...systems);
+  for (const [name, systems] of Object.entries(calls)) await compare(name, callers, callRate(1000), ...systems);
 }
 
 const queue = new Queue('q', { connection });
-await compare(
-  'job',
-  64,
-  jobRate,
-  {
-    enqueue: () => trivet.enqueue('q', document),
-    work(handler) {
-      const stop = new AbortController();
-      const working = trivet.work('q', handler, { signal: stop.signal, concurrency: 64 });
-      return () => {
-        stop.abort();
-        return working;
-      };
+for (const concurrency of [64, 1])
+  await compare(
+    'job',
+    concurrency,
+    jobRate,
+    {
+      enqueue: () => trivet.enqueue('q', document),
+      work(handler) {
+        const stop = new AbortController();
+        const working = trivet.work('q', handler, { signal: stop.signal, concurrency });
+        return () => {
+          stop.abort();
+          return working;
+        };
+      },
     },
-  },
-  {
-    enqueue: () => queue.add('job', document, { removeOnComplete: true }),
-    work(handler) {
-      const worker = new Worker('q', handler, { connection, concurrency: 64 });
-      return () => worker.close();
+    {
+      enqueue: () => queue.add('job', document, { removeOnComplete: true }),
+      work(handler) {
+        const worker = new Worker('q', handler, { connection, concurrency });
+        return () => worker.close();
+      },
     },
-  },
-);
+  );
 await Promise.all([trivet.close(), redis.quit(), queue.close()]);

@@ -1,5 +1,5 @@
 // Command rates prints table rows of the Go client's calls per second beside those of rueidis.
-// `make sdk-check ARGS=bench-rates` starts the servers.
+// `make sdk-check ARGS=bench-rates` starts the servers, as does bench-calls for the argument "calls".
 package main
 
 import (
@@ -22,17 +22,26 @@ import (
 
 const (
 	rounds = 3
-	round  = time.Second
 	keys   = 2000
 )
 
 func main() {
-	ctx, value := context.Background(), bytes.Repeat([]byte("x"), 220)
+	ctx := context.Background()
 	cfg, err := client.ConfigFromEnv()
 	check(err)
 	trivet, err := client.Open(ctx, cfg)
 	check(err)
 	defer trivet.Close()
+	if slices.Contains(os.Args, "calls") {
+		compareCalls(ctx, trivet)
+	} else {
+		compareRates(ctx, trivet)
+	}
+}
+
+// compareRates measures small gets and puts.
+func compareRates(ctx context.Context, trivet *client.Client) {
+	value := bytes.Repeat([]byte("x"), 220)
 	redis, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"127.0.0.1:" + os.Getenv("REDIS_PORT")}, DisableCache: true, PipelineMultiplex: -1})
 	check(err)
 	defer redis.Close()
@@ -51,17 +60,24 @@ func main() {
 		check(errors.Join(put[0](fmt.Sprint("go/", i)), put[1](fmt.Sprint("go/", i))))
 	}
 	for _, callers := range []int{64, 1} {
-		compare("get", callers, get)
-		compare("put", callers, put)
+		compare("get", callers, time.Second, pair{ofRandomKey(get[0]), ofRandomKey(get[1])})
+		compare("put", callers, time.Second, pair{ofRandomKey(put[0]), ofRandomKey(put[1])})
 	}
 }
 
+func ofRandomKey(call func(key string) error) func(int) error {
+	return func(int) error { return call(fmt.Sprint("go/", rand.IntN(keys))) }
+}
+
+// pair is a call of Trivet, and its equivalent in Redis.
+type pair [2]func(caller int) error
+
 // compare lets Trivet and Redis take turns, so that other load affects both alike. The median leaves out the warm-up.
-func compare(name string, callers int, systems [2]func(key string) error) {
+func compare(name string, callers int, round time.Duration, systems pair) {
 	var rates [2][]float64
 	for range rounds {
 		for i, call := range systems {
-			rates[i] = append(rates[i], rate(callers, call))
+			rates[i] = append(rates[i], rate(callers, round, call))
 			slices.Sort(rates[i])
 		}
 	}
@@ -69,14 +85,14 @@ func compare(name string, callers int, systems [2]func(key string) error) {
 	fmt.Printf("| Go | %s | %d | %.0f | %.0f | %.2f |\n", name, callers, ours, theirs, ours/theirs)
 }
 
-func rate(callers int, call func(key string) error) float64 {
+func rate(callers int, round time.Duration, call func(caller int) error) float64 {
 	var calls atomic.Int64
 	var running sync.WaitGroup
 	began := time.Now()
-	for range callers {
+	for caller := range callers {
 		running.Go(func() {
 			for ; time.Since(began) < round; calls.Add(1) {
-				check(call(fmt.Sprint("go/", rand.IntN(keys))))
+				check(call(caller))
 			}
 		})
 	}
