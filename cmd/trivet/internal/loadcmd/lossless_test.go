@@ -190,7 +190,7 @@ func TestAListOfKeysLosesNoField(t *testing.T) {
 	s.load(0, `{"key":"k","value":990,"currency":"EUR"}`, "--omit currency,absent")
 
 	end := time.Now().Add(time.Hour).Truncate(time.Second)
-	s.load(0, fmt.Sprintf(`{"key":"fixed","value":"v","expires_at":%q}`+"\n"+`{"key":"both","value":"v","ttl":"9h","expires_at":%[1]q}`, end.Format(time.RFC3339)), "")
+	s.load(0, fmt.Sprintf(`{"key":"fixed","value":"v","lease":7,"ttl":"0s","expires_at":%q}`+"\n"+`{"key":"both","value":"v","ttl":"9h","expires_at":%[1]q}`, end.Format(time.RFC3339)), "")
 	require.WithinDuration(t, end, s.lease("fixed").ExpiresAt, 0)
 	require.WithinDuration(t, end, s.lease("both").Deadline, 0)
 }

@@ -118,7 +118,7 @@ func (o *loadOptions) complete(p kvfile.Pair) (kvfile.Pair, error) {
 
 // leavesOutLeased reports whether a pair is not loaded because its key had a lease of unknown duration.
 func (o *loadOptions) leavesOutLeased(p kvfile.Pair) bool {
-	return p.Lease != 0 && p.TTL == 0 && !o.leased
+	return p.Lease != 0 && isPermanent(p) && !o.leased
 }
 
 // checkSize checks the limits that no member's settings can raise.
