@@ -154,6 +154,8 @@ type batchRun struct {
 	writeBytes int64
 	// readBytes is the size of the results of the reads so far.
 	readBytes int
+	// resultBytes limits the result of one read. See request.ResultHeader.
+	resultBytes int
 	// checkedKeys is the number of keys that the checks of the queries have covered so far.
 	checkedKeys uint64
 	// gets serves the reads if there is no view.
@@ -171,7 +173,7 @@ type batchCommand struct {
 // write, because guards are checked when an entry is applied.
 func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Problem) {
 	b := batchRuns.Get().(*batchRun)
-	b.ops = req.Ops
+	b.ops, b.resultBytes = req.Ops, request.ResultBytes(c.r.Header)
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
 	if c.id.Key != "" {
@@ -442,8 +444,17 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 			r = &trivetpb.Result{Problem: p}
 		}
 	}
-	b.readBytes += r.SizeVT()
+	size := r.SizeVT()
+	b.readBytes += size // even if the result is withheld, so that the work of a batch stays bounded
+	if size > b.resultBytes && r.Problem == nil {
+		return &trivetpb.Result{Problem: b.resultTooLarge()}
+	}
 	return r
+}
+
+func (b *batchRun) resultTooLarge() *trivetpb.Problem {
+	return request.TooLarge(b.resultBytes, "the result is larger than the %d bytes that %s allows: send this read without that header",
+		b.resultBytes, request.ResultHeader)
 }
 
 func (b *batchRun) writeJSON(c *call) {

@@ -60,7 +60,11 @@ func (b *batchRun) nextGetResult() *trivetpb.Result {
 // appendNextGet does the next read, which is op, and appends its result to a BatchResponse.
 func (b *batchRun) appendNextGet(doc *document, op *trivetpb.Op) {
 	it, revision := b.nextGet()
-	if p := doc.c.mayDo(op); p != nil { // must follow the read: see gate.May
+	p := doc.c.mayDo(op) // must follow the read: see gate.May
+	if p == nil && it != nil && len(it.Value) > b.resultBytes {
+		p = b.resultTooLarge()
+	}
+	if p != nil {
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
 		doc.ProtoResult(refused)

@@ -70,3 +70,25 @@ func TestProtobufGetsBeyondTheResponseSizeLimitFailAsTooLarge(t *testing.T) {
 		require.Equal(t, i >= maxBatchReadBytes>>20, r.Problem.GetCode() == trivetpb.Code_TOO_LARGE, "result %d", i)
 	}
 }
+
+func TestOnlyTheReadsAboveTheRequestedResultSizeFail(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	d.node.put(t, "large", strings.Repeat("v", 2000), "small", "v")
+	gets := getOps("large", "small", "missing")
+	txn := &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Then: gets}}}
+	for _, ops := range [][]*trivetpb.Op{gets, {txn, gets[1], gets[2]}} {
+		req := &trivetpb.BatchRequest{}
+		for _, op := range ops {
+			req.Ops = append(req.Ops, &trivetpb.BatchOp{Op: op})
+		}
+		body, err := req.MarshalVT()
+		require.NoError(t, err)
+		r := d.do("POST", "/v1/batch", string(body), "Content-Type: application/x-protobuf", "Trivet-Result-Bytes: 1000")
+		got, whole := &trivetpb.BatchResponse{}, d.protoBatch(ops)
+		require.NoError(t, got.UnmarshalVT([]byte(r.body)))
+		require.Equal(t, trivetpb.Code_TOO_LARGE, got.Results[0].GetProblem().GetCode())
+		require.Nil(t, whole.Results[0].Problem)
+		got.Results[0] = whole.Results[0]
+		require.True(t, proto.Equal(whole, got), "%v\nand not %v", got, whole)
+	}
+}

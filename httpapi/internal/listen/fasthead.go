@@ -30,7 +30,8 @@ var fastFields = func() map[string]string {
 	for _, name := range []string{
 		"Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language", "Authorization", "Cache-Control", "Connection",
 		"Content-Encoding", "Content-Length", "Content-Type", "Forwarded", "Host", "Idempotency-Key", "If-Match", "If-None-Match",
-		"Pragma", "Priority", "Trivet-Guard", "Trivet-Owner", "Trivet-Part-Bytes", "Trivet-Session", "User-Agent", "Via",
+		"Pragma", "Priority", "Trivet-Guard", "Trivet-Owner", "Trivet-Part-Bytes", "Trivet-Result-Bytes", "Trivet-Session",
+		"User-Agent", "Via",
 		// Sent by Node's fetch and undici.
 		"Sec-Fetch-Dest", "Sec-Fetch-Mode", "Sec-Fetch-Site",
 		// Tracing: W3C and OpenTelemetry, Zipkin, Jaeger, Sentry, Elastic.

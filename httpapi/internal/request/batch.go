@@ -1,6 +1,7 @@
 package request
 
 import (
+	"math"
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
@@ -139,4 +140,17 @@ func PartBytes(h http.Header) int {
 		return 0
 	}
 	return int(min(n, PageBytes))
+}
+
+// ResultHeader limits the result of each read in a batch, except for queries and for ranges that are read in parts.
+// The results of a batch arrive together, so a client sends it to keep one large read from delaying the others.
+const ResultHeader = "Trivet-Result-Bytes"
+
+// ResultBytes returns the value of ResultHeader, or math.MaxInt32 if it is larger, missing or invalid.
+func ResultBytes(h http.Header) int {
+	n, ok := ParseDigits(h.Get(ResultHeader))
+	if !ok {
+		return math.MaxInt32
+	}
+	return int(min(n, math.MaxInt32))
 }
