@@ -43,8 +43,9 @@
 // Concurrent calls are combined into batch requests, separately for reads and writes. A call is sent
 // immediately unless a batch of two or more calls is in flight, in which case it joins the next batch. An
 // additional batch is sent if many calls are waiting (64 reads, 8 lists or 96 writes) or if a read batch is
-// overdue. Each call keeps its own context, options, result and error. Once 65,536 calls or 64 MiB are queued,
-// further calls fail with [ErrOverloaded].
+// overdue. Each call keeps its own context, options, result and error. A get or a read-only transaction whose
+// result exceeds 64 KiB is sent again apart from smaller reads, so that it does not delay them. Once 65,536 calls
+// or 64 MiB are queued, further calls fail with [ErrOverloaded].
 //
 // Get, Put, Delete, DeleteRange, Add, Increment, Touch, Patch, Count, Txn, queries, changes to queues and the first
 // page of a List are batched, unless they use an idempotency key or AtRevision, or put a value larger than a

@@ -24,6 +24,8 @@ type freshness struct {
 	lists bool
 	// queries, with lists, selects another batcher for the queries of indexes.
 	queries bool
+	// large selects a separate batcher for the reads whose results have exceeded resultBytes.
+	large bool
 }
 
 type freshnessClass uint8

@@ -19,40 +19,16 @@ func (br *batcher) run() {
 	}
 }
 
-// startSender runs the batcher on an idle sender goroutine, or on a new one.
+// startSender runs the batcher on a new goroutine.
 func (c *Client) startSender(br *batcher) {
-	select {
-	case c.idleSenders <- br:
-		return
-	default:
-	}
 	if c.track() != nil {
 		br.failWaiting()
 		return
 	}
-	go c.sender(br)
-}
-
-// maxIdleSenders limits the number of idle sender goroutines. Reusing them avoids growing a new stack for each
-// batch.
-const maxIdleSenders = 16
-
-func (c *Client) sender(br *batcher) {
-	defer c.running.Done()
-	for {
+	go func() {
+		defer c.running.Done()
 		br.run()
-		if c.idleSenderCount.Add(1) > maxIdleSenders {
-			c.idleSenderCount.Add(-1)
-			return
-		}
-		select {
-		case br = <-c.idleSenders:
-			c.idleSenderCount.Add(-1)
-		case <-c.ctx.Done():
-			c.idleSenderCount.Add(-1)
-			return
-		}
-	}
+	}()
 }
 
 // failWaiting fails the queued calls with ErrClosed. It takes the place of a sender once the client is closed.

@@ -67,3 +67,8 @@ python-defaults:
 no-undefined:
   clients: [go, python, python-async]
   reason: Only JavaScript has a value that stands for an omitted argument.
+go-requests-in-flight:
+  clients: [go]
+  reason: >-
+    Go keeps two large batches of reads in flight for each member, and batches every get. The other clients keep 32
+    small requests in flight, because their single thread must prepare one while the member serves another.

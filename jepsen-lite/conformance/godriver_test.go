@@ -113,6 +113,19 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		return nil, on.Close()
 	case "get":
 		return found(on.Get(ctx, c.text(0), options[client.GetOption](d, c.Options)...))
+	case "get_many":
+		txn := on.Txn()
+		for _, key := range c.Args[0].([]any) {
+			txn.Then(client.OpGet(key.(string)))
+		}
+		read, err := txn.Commit(ctx)
+		items := make([]any, len(read.Results))
+		for i, result := range read.Results {
+			if result.Get.Found {
+				items[i], _ = found(result.Get.Item, nil)
+			}
+		}
+		return items, err
 	case "get_bytes":
 		item, err := on.Get(ctx, c.text(0))
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +16,9 @@ import (
 	"slices"
 	"sync"
 )
+
+// throttledBytes is the size of the largest response that the fault "throttle" lets pass.
+const throttledBytes = 256 << 10
 
 // proxy is between the clients of one rule and the member. It forwards every request that no fault matches.
 type proxy struct {
@@ -57,7 +61,7 @@ func (p *proxy) add(fields object) (*fault, error) {
 	if err := decodeStrictly(fields, f); err != nil {
 		return nil, err
 	}
-	if !slices.Contains([]string{"count", "respond", "cut", "lose", "hold"}, f.Do) {
+	if !slices.Contains([]string{"count", "respond", "cut", "lose", "hold", "throttle"}, f.Do) {
 		return nil, fmt.Errorf("a fault cannot do %q", f.Do)
 	}
 	f.pattern = regexp.MustCompile("(?s)" + f.Match)
@@ -127,11 +131,26 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "cut":
 		panic(http.ErrAbortHandler)
 	case "hold":
-		select {
-		case <-f.ended:
-		case <-r.Context().Done():
-			panic(http.ErrAbortHandler)
+		f.awaitEnd(r)
+	case "throttle":
+		response := httptest.NewRecorder()
+		p.forward.ServeHTTP(response, r)
+		if response.Body.Len() > throttledBytes {
+			f.awaitEnd(r)
 		}
+		maps.Copy(w.Header(), response.Header())
+		w.WriteHeader(response.Code)
+		_, _ = response.Body.WriteTo(w)
+		return
 	}
 	p.forward.ServeHTTP(w, r)
+}
+
+// awaitEnd waits until the fault ends. It aborts the request if its client leaves first.
+func (f *fault) awaitEnd(r *http.Request) {
+	select {
+	case <-f.ended:
+	case <-r.Context().Done():
+		panic(http.ErrAbortHandler)
+	}
 }

@@ -283,7 +283,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
             return max(sizes, default=1)
 
         sizes, client = list[int](), self.client(on_batch)
-        self.direct.put("large", "x" * 100_000)
+        self.direct.put("large", "x" * 50_000)
         for key, delay in (("large", 0), ("missing", 1)):
             while await burst("missing") < 28:  # the first calls may go alone
                 pass

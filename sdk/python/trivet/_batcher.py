@@ -11,11 +11,11 @@ from ._batch import Batch, Entry
 from ._errors import TrivetError
 from ._gate import Gate, Ticket
 from ._http import Response
-from ._runtime import TICK, Runtime
+from ._runtime import Runtime
 
 MAX_CALLS = 32  # larger batches save little, and the member would idle while the client prepares the next
-FEW = 4  # with fewer requests in flight, a call rarely finds others
 MAX_BYTES = 128 * 1024  # keeps a request within the usual body limit of proxies
+RESULT_BYTES = 64 * 1024  # the results of a batch arrive together, so a read with a larger one goes on alone
 RESPONSE_BYTES = 256 * 1024  # batches shrink until their responses have about this size
 LONGEST_BATCH = 0.75  # they also shrink if one takes longer than this, or than a third of its callers' time
 
@@ -33,7 +33,6 @@ class Batcher:
         self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
         self._open: dict[Gate, _Sender] = {}
         self._limit = MAX_CALLS
-        self._crowded = True  # whether the last call that looked for others found any; a lone caller saves that turn
 
     def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
         """Adapts the size of batches to a request that has ended.
@@ -47,8 +46,7 @@ class Batcher:
 
     def gathers(self, gate: Gate) -> bool:
         """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
-        likely = (self._crowded or gate.in_flight() >= FEW) if self._runtime.has_turns else not gate.has_room()
-        return likely and self._limit > 1
+        return (self._runtime.has_turns or not gate.has_room()) and self._limit > 1
 
     async def send_now(self, entries: list[Entry], gate: Gate) -> None:
         """Sends the calls of one caller in a batch of their own. Those without a result or a problem must then be sent alone."""
@@ -63,12 +61,7 @@ class Batcher:
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
         """Returns the call's result, or None if it must be sent alone."""
         ticket, sender = entry.ticket, self._open.get(gate)
-        # In an overload the newest calls go first, so they must not join an old batch.
-        if sender and (
-            sender.batch.places >= self._limit
-            or sender.batch.bytes + len(entry.operation) > MAX_BYTES
-            or ticket.began - sender.batch.began > TICK
-        ):
+        if sender and (sender.batch.places >= self._limit or sender.batch.bytes + len(entry.operation) > MAX_BYTES):
             sender = None
         bell = None
         try:
@@ -80,7 +73,6 @@ class Batcher:
                 self._open[gate] = sender
                 try:
                     await self._runtime.end_turn()
-                    self._crowded = sender.batch.places > 1
                     if gate.has_room() and sender.batch.dissolve_if_single():
                         return None
                     entry.bell = bell = bell or self._runtime.bell(ticket.left())
@@ -132,6 +124,8 @@ class _Sender:
         headers = {"content-type": "application/json"} | {
             name: value for name, value in first.headers.items() if name == "traceparent"
         }
+        if not first.write and len(entries) > 1:
+            headers["trivet-result-bytes"] = str(RESULT_BYTES)
         call = Call(
             "POST", "/v1/batch?values=json", headers, entries[0].operation, write=first.write, lasting=first.lasting
         )

@@ -51,9 +51,6 @@ class Gate:
         self._in_order = 0  # how many more calls are admitted in order, however late the oldest is
         self._canceled_age, self._canceled_until = math.inf, -math.inf  # of the last canceled call, and how long that counts
 
-    def in_flight(self) -> int:
-        return len(self._inside)
-
     def has_room(self) -> bool:
         return len(self._inside) < SLOTS and not self._waiting
 

@@ -18,6 +18,9 @@ import { lastShare, unsent } from './gate.js';
 import { now, tick } from './time.js';
 import { isTransient, outcomeOf, timedOut } from './transport.js';
 
+/** The results of a batch arrive together, so a read whose result is larger than this goes on alone. */
+const resultBytes = String(64 * 1024);
+
 /**
  * Independent calls that share a request. A call leaves as soon as it has its result, is aborted or times out, and
  * each attempt carries only the calls that remain. A write has the same seq in all attempts.
@@ -43,13 +46,9 @@ export class Batch {
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
 
-  /**
-   * @param {Lane} lane
-   * @param {number} began
-   */
-  constructor(lane, began) {
+  /** @param {Lane} lane */
+  constructor(lane) {
     this.#lane = lane;
-    this.began = began;
   }
 
   get size() {
@@ -92,7 +91,11 @@ export class Batch {
     const call = {
       method: 'POST',
       path: '/v1/batch?values=json',
-      headers: { 'content-type': 'application/json', ...(traceparent && { traceparent }) },
+      headers: {
+        'content-type': 'application/json',
+        ...(traceparent && { traceparent }),
+        ...(!sessions && this.size > 1 && { 'trivet-result-bytes': resultBytes }),
+      },
       deadline: this.deadline,
       signal: this.#emptied,
       attempted: () => this.#attempts++,
@@ -157,7 +160,7 @@ export class Batch {
       const { problem } = result;
       if (!this.#entries.has(entry)) continue;
       if (problem?.outcome === 'not_applied') entry.doubts--;
-      // The reads of a batch have a common limit on their size.
+      // A read that is too large for a batch goes on alone.
       if (
         problem &&
         (isTransient(problem) || problem.code === 'unauthenticated' || (problem.code === 'too_large' && !call.write))

@@ -64,10 +64,6 @@ export class Gate {
     return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * lastShare, signal, overtaken: 0, patience, admit, refuse }));
   }
 
-  inFlight() {
-    return this.#turns.size;
-  }
-
   hasRoom() {
     return this.#free > 0;
   }

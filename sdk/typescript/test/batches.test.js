@@ -250,7 +250,7 @@ test('batches shrink for large values and a slow cluster, and grow again', async
     await setImmediate(); // a batch ends just after its calls
     return largest;
   };
-  await direct.put('large', 'x'.repeat(100_000));
+  await direct.put('large', 'x'.repeat(50_000));
   for (const [key, ms] of [
     ['large', 0],
     ['missing', 1000],
