@@ -138,7 +138,7 @@ func TestOnlyListsAndSwitchesCanBeRepeated(t *testing.T) {
 	})
 	require.Greater(t, refused, 500)
 	var said bytes.Buffer
-	require.Equal(t, cli.ExitUsage, run(t.Context(), strings.Fields("delete --prefix a --prefix b --endpoints 127.0.0.1:1"), nil, &said, &said))
+	require.Equal(t, cli.ExitUsage, run(t.Context(), strings.Fields("list --prefix a --prefix b --endpoints 127.0.0.1:1"), nil, &said, &said))
 	require.Contains(t, said.String(), "--prefix takes one value")
 	require.Zero(t, run(t.Context(), []string{"__complete", "list", "--limit", "1", "--"}, nil, &said, &said))
 	require.Contains(t, said.String(), "--keys-only")

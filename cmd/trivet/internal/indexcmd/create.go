@@ -42,7 +42,7 @@ example on duplicates in a unique index. trivet index report lists them all.`,
 		Args: cli.TakesNames(1, 1),
 	}
 	cmd.Flags().StringVar(&spec.Prefix, "prefix", "", "key prefix of the documents")
-	fields := cmd.Flags().StringArray("field", nil, "indexed field, given as FIELD[:TYPE] (up to four, in sort order)")
+	fields := cmd.Flags().StringArray("field", nil, "indexed field, given as FIELD[:TYPE] (up to six, in sort order)")
 	cmd.Flags().BoolVar(&spec.Unique, "unique", false, "reject documents that have the same values as another")
 	cmd.Flags().BoolVar(&spec.Strict, "strict", false, "fail if the index exists and is lenient")
 	cmd.Flags().BoolVar(&spec.Lenient, "lenient", false, "skip the documents that cannot be indexed, instead of rejecting them")

@@ -5,38 +5,41 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/kvfile"
 )
 
 // NewDelete returns the delete command.
 func NewDelete() *cobra.Command {
-	var prefix string
+	var prefixes []string
 	var ifRevision uint64
 	var nonAtomic bool
 	cmd := &cobra.Command{
-		Use:   "delete (KEY | --prefix P)",
+		Use:   "delete (KEY | --prefix P...)",
 		Short: "Delete a key, or all keys with a prefix",
-		Long: `Delete a key, or atomically delete up to 100,000 keys with a prefix.
+		Long: `Delete a key, or atomically delete up to 100,000 keys with a prefix. Repeat
+--prefix to delete several prefixes at one revision.
 
 --non-atomic deletes any number of keys in small batches, which other writes do
 not have to wait long for. Keys that are written meanwhile may remain. If it is
 interrupted, run it again.
 
 The exit status is 1 if the key does not exist, or if --if-revision or --guard
-fails. A prefix that matches no keys is not an error, unless it ends in
-a star.`,
+fails. A prefix that matches no keys is not an error.`,
 		Example: `  trivet delete greeting
   trivet delete greeting --if-revision 7
   trivet delete --prefix carts/
+  trivet delete --prefix tickets/acme/ --prefix comments/acme/
   trivet delete --prefix events/2025/ --non-atomic`,
 		Args: cli.Takes(0, 1),
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys with this prefix")
+	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "delete all keys with this prefix (repeatable)")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "delete only if this is still the key's mod_revision")
 	cmd.Flags().BoolVar(&nonAtomic, "non-atomic", false, "with --prefix: delete any number of keys, in batches")
 	cli.NotFromEnv(cmd, "non-atomic")
@@ -50,7 +53,7 @@ a star.`,
 			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
 		case nonAtomic && !ranged:
 			return cli.Failf(cli.ExitUsage, "--non-atomic requires --prefix")
-		case ranged && prefix == "":
+		case slices.Contains(prefixes, ""):
 			return cli.Failf(cli.ExitUsage, "--prefix is empty, which would delete every key")
 		case cmd.Flags().Changed("if-revision") && ifRevision == 0:
 			return cli.Failf(cli.ExitUsage, "--if-revision must be at least 1: trivet get -v shows the key's mod_revision")
@@ -60,9 +63,9 @@ a star.`,
 			return err
 		}
 		identity := connect.WithNewIdentity()
-		options, ranging := []client.DeleteOption{identity}, []client.WriteOption{}
+		options, ranging, committing := []client.DeleteOption{identity}, []client.WriteOption{}, []client.TxnOption{identity}
 		for _, g := range guards {
-			options, ranging = append(options, g), append(ranging, g)
+			options, ranging, committing = append(options, g), append(ranging, g), append(committing, g)
 		}
 		if cmd.Flags().Changed("if-revision") {
 			options = append(options, client.IfRevision(ifRevision))
@@ -73,17 +76,24 @@ a star.`,
 		}
 		defer end()
 		var r client.DeleteResult
-		switch {
+		switch prefixes := kvfile.DisjointPrefixes(prefixes); {
 		case nonAtomic:
-			if r, err = deleteInBatches(ctx, c, prefix, ranging, cli.NewProgress(cmd.ErrOrStderr(), "")); err != nil {
-				err = cli.PartlyDone{Err: err, Done: fmt.Sprintf("at least %d keys were deleted; the same command deletes the rest", r.Deleted)}
+			for _, prefix := range prefixes {
+				part, err := deleteInBatches(ctx, c, prefix, ranging, cli.NewProgress(cmd.ErrOrStderr(), ""))
+				r.Deleted, r.Revision = r.Deleted+part.Deleted, part.Revision
+				if err != nil {
+					return cli.PartlyDone{Err: err, Done: fmt.Sprintf("at least %d keys were deleted; the same command deletes the rest", r.Deleted)}
+				}
 			}
+		case len(prefixes) > 1:
+			r, err = deletePrefixes(ctx, c, prefixes, committing)
 		case ranged:
-			if r, err = c.DeleteRange(ctx, client.Prefix(prefix), append(ranging, identity)...); errors.Is(err, client.ErrTooLarge) {
-				err = cli.PartlyDone{Err: err, Done: "--non-atomic deletes any number of keys"}
-			}
+			r, err = c.DeleteRange(ctx, client.Prefix(prefixes[0]), append(ranging, identity)...)
 		default:
 			r, err = c.Delete(ctx, args[0], options...)
+		}
+		if ranged && errors.Is(err, client.ErrTooLarge) {
+			return cli.PartlyDone{Err: err, Done: "--non-atomic deletes any number of keys"}
 		}
 		if err != nil {
 			return err
@@ -100,6 +110,20 @@ a star.`,
 		return nil
 	})
 	return cmd
+}
+
+// deletePrefixes deletes disjoint prefixes in one transaction.
+func deletePrefixes(ctx context.Context, c *client.Client, prefixes []string, options []client.TxnOption) (client.DeleteResult, error) {
+	txn := c.Txn()
+	for _, prefix := range prefixes {
+		txn.Then(client.OpDeleteRange(client.Prefix(prefix)))
+	}
+	committed, err := txn.Commit(ctx, options...)
+	done := client.DeleteResult{Revision: committed.Revision}
+	for _, result := range committed.Results {
+		done.Deleted += result.Delete.Deleted
+	}
+	return done, err
 }
 
 const deleteBatchKeys = 500

@@ -72,15 +72,20 @@ func Export(w io.Writer, view *store.View, prefixes ...string) (n Exported, err 
 	return n, out.Flush()
 }
 
+// DisjointPrefixes returns the prefixes in order, without those that another one covers.
+func DisjointPrefixes(prefixes []string) (outer []string) {
+	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
+		if len(outer) == 0 || !strings.HasPrefix(prefix, outer[len(outer)-1]) {
+			outer = append(outer, prefix)
+		}
+	}
+	return outer
+}
+
 // itemsUnder returns the items with any of the prefixes, each once, even if the prefixes overlap.
 func itemsUnder(view *store.View, prefixes []string) iter.Seq[store.Item] {
 	return func(yield func(store.Item) bool) {
-		var outer string
-		for i, prefix := range slices.Sorted(slices.Values(prefixes)) {
-			if i > 0 && strings.HasPrefix(prefix, outer) {
-				continue
-			}
-			outer = prefix
+		for _, prefix := range DisjointPrefixes(prefixes) {
 			for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
 				if !yield(item) {
 					return

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,9 +25,9 @@ var exportFormats = map[string]rowfile.Format{"jsonl": rowfile.JSONLines, "csv":
 // NewExport returns the export command.
 func NewExport() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "export PREFIX",
+		Use:   "export PREFIX...",
 		Short: "Write the documents under a prefix as table rows, in JSON Lines or CSV",
-		Long: `Write the documents under a prefix to standard output, one row each, all at one
+		Long: `Write the documents under the prefixes to standard output, one row each, at one
 revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
 if the key expires, trivet_ttl if touch can renew it, trivet_evictable if it is
 evictable, and trivet_value if its value is not a JSON object. A binary key or
@@ -45,8 +47,9 @@ ended or been replaced, because the history does not keep it.
 The output is complete only if the exit status is 0.`,
 		Example: `  trivet export users/ >users.jsonl
   trivet export users/ --format csv >users.csv
-  trivet export users/ --format raw-csv --columns id,email >users.csv`,
-		Args: cli.Takes(1, 1),
+  trivet export users/ --format raw-csv --columns id,email >users.csv
+  trivet export tickets/acme/ comments/acme/ >acme.jsonl`,
+		Args: cli.Takes(1, math.MaxInt),
 	}
 	format := cli.ChoiceFlag(cmd, "format", "output format", "jsonl", "csv", "raw-csv")
 	columns := cmd.Flags().StringSlice("columns", nil, "`names` of the columns to write, in order (default: all)")
@@ -60,6 +63,9 @@ The output is complete only if the exit status is 0.`,
 		if cmd.Flags().Changed("revision") && *revision == 0 {
 			return connect.ErrRevisionZero
 		}
+		if len(args) > 1 && slices.Contains(args, "") {
+			return cli.Failf(cli.ExitUsage, "one of the prefixes is empty, which would export every key")
+		}
 		c, ctx, end, err := f.Open(cmd, false)
 		if err != nil {
 			return err
@@ -71,17 +77,23 @@ The output is complete only if the exit status is 0.`,
 		}
 		// Count first, because the client's errors explain connection failures and missing revisions better
 		// than the stream's.
-		if keys, err := c.Count(ctx, client.Prefix(args[0]), at...); err != nil {
-			return err
-		} else if keys == 0 && strings.Contains(args[0], "*") {
-			return cli.Failf(cli.ExitUsage, "no key begins with %q: pass a plain prefix such as users/, not a pattern with *", args[0])
+		for _, prefix := range args {
+			switch keys, err := c.Count(ctx, client.Prefix(prefix), at...); {
+			case err != nil:
+				return err
+			case keys == 0 && strings.Contains(prefix, "*"):
+				return cli.Failf(cli.ExitUsage, "no key begins with %q: pass a plain prefix such as users/, not a pattern with *", prefix)
+			case keys == 0 && len(args) > 1:
+				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: no key begins with %q\n", prefix)
+			}
 		}
 		e := export{
-			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
-			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
-			c:      c,
-			leased: *leased,
-			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
+			source:   connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, At: *revision},
+			prefixes: kvfile.DisjointPrefixes(args),
+			w:        rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
+			c:        c,
+			leased:   *leased,
+			log:      loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
 			e.log.progress = cli.NewProgress(io.Discard, "")
@@ -101,10 +113,11 @@ The output is complete only if the exit status is 0.`,
 }
 
 type export struct {
-	source connect.Stream // each pass over the keys uses its own copy of this Stream
-	w      rowfile.Writer
-	log    loadLog
-	c      *client.Client
+	source   connect.Stream // each pass over a prefix uses its own copy of this Stream
+	prefixes []string       // sorted and disjoint
+	w        rowfile.Writer
+	log      loadLog
+	c        *client.Client
 	// leased allows keys, in an export of an earlier revision, whose expiry time is no longer known.
 	leased bool
 	// undated counts those keys in the latest pass.
@@ -193,11 +206,25 @@ func (e *export) run(ctx context.Context) error {
 	return nil
 }
 
-// pass calls visit for each key, in order. If the stream lacks a key's TTL, pass collects a batch of keys and
-// looks up their TTLs concurrently before it visits them.
-func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
-	s := e.source
+// pass calls visit for each key, in order. It reads every prefix at the revision of the first, and returns that
+// revision with the counts of all streams.
+func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (all connect.Stream, err error) {
 	e.undated = 0
+	for _, prefix := range e.prefixes {
+		s := e.source
+		s.Prefix, s.At = prefix, cmp.Or(all.Revision, s.At)
+		err = e.read(ctx, &s, verb, visit)
+		all.Revision, all.Total, all.Done = s.Revision, all.Total+s.Total, all.Done+s.Done
+		if err != nil {
+			break
+		}
+	}
+	return all, err
+}
+
+// read calls visit for each key of a stream. If the stream lacks a key's TTL, read collects a batch of keys and
+// looks up their TTLs concurrently before it visits them.
+func (e *export) read(ctx context.Context, s *connect.Stream, verb string, visit func(kvfile.Pair) error) error {
 	var batch []kvfile.Pair
 	batchBytes := 0
 	flush := func() error {
@@ -233,7 +260,7 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
 				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
 			}
-		case s.At == 0:
+		case e.source.At == 0:
 			p.Lease = it.Lease
 		case !e.leased:
 			return fmt.Errorf("the history lacks the expiry of %.200q, so a load would make it permanent, and a delayed job would never run: use trivet restore --prefix with a backup, or accept that with --leased", p.Key)
@@ -249,5 +276,5 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 	if err == nil {
 		err = flush()
 	}
-	return s, err
+	return err
 }

@@ -242,6 +242,23 @@ func TestExportReadsAllKeysAtOneRevisionOrFails(t *testing.T) {
 	}
 }
 
+func TestExportReadsAllPrefixesAtTheRevisionOfTheFirst(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	const rows = `{"trivet_key":"a/1","n":1}` + "\n" + `{"trivet_key":"b/1","n":1}` + "\n"
+	loadRows(t, cluster, rows, "--key", "{trivet_key}")
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if q := r.URL.Query(); q.Has("expiry") && q.Get("prefix") == "b/" {
+			_, err := cluster.Client().Put(t.Context(), "b/1", []byte(`{"n":2}`))
+			assert.NoError(t, err)
+		}
+		cluster.Handler(0).ServeHTTP(w, r)
+	}))
+	defer member.Close()
+	status, stdout, stderr := exportRows(t, member.URL, "b/", "a/")
+	require.Zero(t, status, stderr)
+	require.Equal(t, rows, stdout)
+}
+
 func TestExportRefusesAPatternUnlessKeysBeginWithIt(t *testing.T) {
 	s := newSyncSite(t)
 	s.put("cron/*/5", "v")
