@@ -119,6 +119,12 @@ var pages = []page{
 		"trivet restore --from":                {before: "lose_the_prefix_and_its_history"},
 		"trivet load keys.jsonl --if-absent\n": {after: `trivet get carts/ann | cmp - cart && [ "$(trivet get carts/bob)" = newer ]`},
 	}},
+	// sdk/python/tests/test_tenants.py runs this page's Python and its commands together, during a flood.
+	{file: "docs/tenants.md", begins: `. "$TESTDATA/machines.sh"; . "$TESTDATA/audit.sh"; audited_cluster n1=10.0.0.1:7171 7071`, scenes: map[string]scene{
+		"$ trivet usage ": {before: `for key in {comments/acme/1/{1..9},comments/zeta/1/1}; do head -c 100000 /dev/zero | trivet put "$key"; done`},
+		"trivet delete ":  {before: `before=$(trivet put tickets/acme/1 {} --json | jq .revision)`, after: `[ "$(trivet list --keys-only)" = comments/zeta/1/1 ]`},
+		"trivet restore ": {before: `soon trivet restore --from "$target" --to "$before" -o try`, after: `[ "$(trivet list --count)" = 11 ]`},
+	}},
 	{file: "docs/pools.md", afterREADME: true, scenes: map[string]scene{
 		"PATH=":               {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
 		"$ curl -X PUT":       {needs: "haproxy"},
