@@ -114,7 +114,7 @@ class TenantTest(unittest.TestCase):
 
         def flood():
             refused = set()
-            for id in range(250):  # 20 MB
+            for id in range(300):  # 18 MB, and 6 MB of cached entries
                 for kind, write in enumerate(writes("acme", str(id), LARGE)):
                     try:
                         write()
