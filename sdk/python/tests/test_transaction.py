@@ -99,3 +99,91 @@ class TransactionTest(unittest.TestCase):
         with mock.patch("trivet._turns.LONGEST_TURN", 600):
             for key, read in zip(self.keys, reads, strict=False):
                 self.assertEqual(asyncio.run(race(key, read)), (["holder", "holder", "late"], 2))
+
+    def test_an_update_does_not_undo_what_its_tx_has_written_to_its_key(self):
+        client, key = self.client, self.keys[0]
+        client.update(key, lambda _, tx: tx.put(key, 1, ttl=3600) or 1)
+        self.assertIsNotNone(client.get(key).remaining)
+        for change in (lambda n, tx: tx.delete(key) or n - 1, lambda n, tx: tx.put(key, 5) or n - 1):
+            self.assertRaisesRegex(TypeError, "through its tx, and also returned", client.update, key, change)
+        self.assertEqual(self.values(), [1, None, None])
+
+    def test_two_updates_that_conflict_at_each_others_keys_do_not_wait_for_each_other(self):
+        async def race():
+            async def change(other, _, tx):
+                await tx.get(other)
+                runs.append(other)
+                if len(runs) == 2:
+                    both_have_read.set()
+                await both_have_read.wait()
+                if runs.count(other) == 1:
+                    await client.put(other, 0)
+                return 1
+
+            runs, both_have_read, (a, b, _) = [], asyncio.Event(), self.keys
+            async with AsyncClient(timeout=600) as client:
+                updates = client.update(a, partial(change, b)), client.update(b, partial(change, a))
+                return await asyncio.wait_for(asyncio.gather(*updates), 20)
+
+        with mock.patch("trivet._turns.LONGEST_TURN", 600):
+            self.assertEqual(asyncio.run(race()), [1, 1])
+
+    def test_a_read_that_is_not_awaited_to_its_end_prevents_a_partial_commit(self):
+        async def forget(tx):
+            self.addCleanup(tx.get(b).close)
+
+        async def write_after_read(tx):
+            with suppress(TypeError):
+                await tx.get(b)
+                tx.put(b, 1)
+
+        async def outlive(tx):
+            tasks.append(asyncio.create_task(write_after_read(tx)))
+            await asyncio.sleep(0)
+
+        async def cancel(tx):
+            await outlive(tx)
+            tasks[-1].cancel()
+            await asyncio.wait(tasks)
+
+        async def transact(mistake):
+            async def body(tx):
+                tx.put(a, 1)
+                await mistake(tx)
+
+            tasks.clear()
+            async with AsyncClient(timeout=60) as client:
+                await client.transaction(body)
+
+        tasks, (a, b, _) = [], self.keys
+        for mistake, expected in [(forget, "not awaited"), (outlive, "after its function"), (cancel, "^aborted")]:
+            with self.subTest(mistake.__name__), self.assertRaisesRegex((TrivetError, TypeError), expected):
+                asyncio.run(transact(mistake))
+        self.assertEqual(self.values(), [None] * 3)
+
+    def test_a_function_that_fails_while_another_of_its_reads_waits_for_a_turn_leaves_no_turn_behind(self):
+        async def race():
+            async def hold(tx):
+                await tx.get(key)
+                if not conflicted.is_set():
+                    conflicted.set()
+                    await client.put(key, 0)
+                else:
+                    holding.set()
+                    await failed.wait()
+                tx.put(key, 1)
+
+            async def fail(tx):
+                await holding.wait()
+                reads.append(asyncio.create_task(tx.get(key)))
+                await asyncio.sleep(0)
+                failed.set()
+                raise LookupError
+
+            key, reads, (conflicted, holding, failed) = self.keys[0], [], (asyncio.Event() for _ in range(3))
+            async with AsyncClient(timeout=60) as client:
+                await asyncio.gather(client.transaction(hold), client.transaction(fail), return_exceptions=True)
+                await asyncio.wait(reads)
+                return client._api.process.turns.read_of(key)
+
+        self.assertIsNone(asyncio.run(race()))

@@ -11,8 +11,16 @@ from ._api import Api
 from ._turns import Turn
 
 
+def is_key(name: str) -> bool:
+    """Tells the name of a key's turn from that of a query or a listing."""
+    return not name.startswith("\0")
+
+
 class ReadTurn:
-    def __init__(self, api: Api, until: float) -> None:
+    def __init__(self, api: Api, holds_keys: bool, until: float) -> None:
+        # An update takes the turn of a conflicting key together with those of its own keys. If it waited here, two
+        # updates could wait for each other.
+        self._holds_keys = holds_keys
         self._runtime, self._turns, self._until = api.runtime, api.process.turns, until
         self.name: str | None = None  # that of the read whose turn it wants or holds
         self.waited = 0.0
@@ -21,7 +29,9 @@ class ReadTurn:
 
     async def before(self, name: str, read: str) -> None:
         """Waits for the turn of a read, if the transaction needs it."""
-        if self._turn or not (self._turns.read_of(name) == read if self.name is None else self.name == name):
+        if self._turn or (self._holds_keys and is_key(name)):
+            return
+        if not (self._turns.read_of(name) == read if self.name is None else self.name == name):
             return
         self.name, self._turn, began = name, Turn(self._runtime, [name], read), monotonic()
         await self._turns.take(self._turn, self._conflicts, self._until)

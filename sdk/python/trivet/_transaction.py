@@ -13,7 +13,7 @@ from ._api import Api
 from ._errors import TrivetError
 from ._once import Record
 from ._operation import TXN
-from ._read_turn import ReadTurn
+from ._read_turn import ReadTurn, is_key
 from ._turns import Turn
 from ._tx_state import TxState
 from ._values import Duration, key_of
@@ -50,21 +50,25 @@ class Transaction:
         """Calls `body` until an attempt has no conflict or too little time is left, and returns its result."""
         runtime, turns, limit = self.api.runtime, self.api.process.turns, self.api.timeout(timeout)
         deadline, last_wait, nested = monotonic() + limit, monotonic() + 0.9 * limit, _RUNNING.get()
-        turn, read_turn = Turn(runtime, () if nested else self.keys), ReadTurn(self.api, 0 if nested else last_wait)
+        keys = self.keys
+        turn = Turn(runtime, () if nested else keys)
+        read_turn = ReadTurn(self.api, bool(keys), 0 if nested else last_wait)
         conflicts, state = 0, None
         try:
             while True:
                 if not turn.granted:
-                    read_turn.end(
-                        wrote=True
-                    )  # the turns of the keys come first, or two transactions could wait for each other
+                    # The turns of the keys come first, or two transactions could wait for each other.
+                    read_turn.end(wrote=True)
                     await turns.take(turn, conflicts, last_wait)
                 began, state = monotonic() - read_turn.waited, TxState(self.api, read_turn, deadline, self.stop)
                 if (result := await self._attempt(state, turn)) is not _CONFLICT:
                     return result
                 took, conflicts = monotonic() - read_turn.waited - began, conflicts + 1
-                changed = await self._changed_reads(state, {*self.keys, read_turn.name})
-                read_turn.conflicted(changed.difference(self.keys))
+                others = (await self._changed_reads(state, {*keys, read_turn.name})).difference(keys)
+                read_turn.conflicted(others)
+                if turn.queues and (other_key := min(filter(is_key, others), default=None)):
+                    turns.end(turn)
+                    turn = Turn(runtime, keys := [*self.keys, other_key])
                 if (spare := deadline - monotonic() - 2 * took) <= 0:
                     detail = "other writes changed what the transaction had read until its timeout"
                     raise TrivetError({"code": "precondition_failed", "detail": detail})
@@ -118,6 +122,11 @@ class Transaction:
         try:
             _RUNNING.set(True)
             result = await self.body(state)
+        except Exception:
+            await state.close()
+            raise
+        else:
+            await state.close()
         finally:
             _RUNNING.set(nested)
             state.over = True

@@ -1,7 +1,7 @@
 """The `tx` that the function of a transaction gets."""
 
 import functools
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, Concatenate
 
@@ -10,7 +10,7 @@ from ._calls import Calls, Reader
 from ._conditions import OMITTED
 from ._json import decoder
 from ._pages import Pages, of_index, of_prefix
-from ._runtime import P, blocking, like
+from ._runtime import P, T, blocking, like
 from ._tx_state import TxState
 from ._values import Duration, Item, Page, in_seconds
 from ._writes import add_operation, cancel_operation, enqueue_fields, key_field, put_fields
@@ -38,13 +38,13 @@ class _CheckedReader(Reader):
         return page
 
 
-def _guarded(write: Callable[Concatenate[Any, P], None]) -> Callable[Concatenate[Any, P], None]:
-    """Lets a write that is refused prevent the commit, even if its arguments do not fit its signature."""
+def _guarded(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
+    """Lets a call that is refused prevent the commit, even if its arguments do not fit its signature."""
 
-    @functools.wraps(write)
-    def call(self: "BaseTx", /, *args: P.args, **options: P.kwargs) -> None:
+    @functools.wraps(method)
+    def call(self: "BaseTx", /, *args: P.args, **options: P.kwargs) -> T:
         with self._state.guarded():
-            write(self, *args, **options)
+            return method(self, *args, **options)
 
     return call
 
@@ -149,10 +149,8 @@ class BaseTx:
     def _list(
         self, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None
     ) -> Pages:
-        with self._state.guarded():
-            reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit})
-            pages = of_prefix(reader, prefix, after, reverse, limit, None, timeout)
-        return pages.within(self._state.guarded)
+        reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit})
+        return of_prefix(reader, prefix, after, reverse, limit, None, timeout).within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
         with self._state.guarded():
@@ -175,6 +173,7 @@ class Tx(BaseTx):
     get_many = blocking(BaseTx._get_many)
     query_page = blocking(BaseTx._query_page)
 
+    @_guarded
     def list(
         self,
         prefix: str,
@@ -193,10 +192,15 @@ class Tx(BaseTx):
 class AsyncTx(BaseTx):
     """The `Tx` of an `AsyncClient`. Await its reads, but not its writes."""
 
-    get = BaseTx._get
     get_many = BaseTx._get_many
     query_page = BaseTx._query_page
 
+    def get(self, key: str) -> Coroutine[Any, Any, Item | None]:
+        """Like `Tx.get`. If it is not awaited, the transaction fails, because `if tx.get(key)` would always hold."""
+        self._state.gets.append(get := self._get(key))
+        return get
+
+    @_guarded
     def list(
         self,
         prefix: str,

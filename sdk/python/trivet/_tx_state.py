@@ -1,9 +1,11 @@
 """The reads and the buffered writes of one attempt of a transaction."""
 
 import json
+from asyncio import CancelledError
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from inspect import CORO_CREATED, getcoroutinestate
 from time import monotonic
 from typing import Any
 
@@ -52,6 +54,9 @@ class TxState:
         self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
         self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
         self.over = False
+        self.gets: list[Coroutine[Any, Any, object]] = []  # those of an `AsyncTx`, which must be awaited
+        self._calls = 0  # the calls of the `tx` that are in progress
+        self._idle: Any = None  # an event that `close` waits for
         self.responses = 0  # only one response is sure to show a state that has existed
         self.refused: Exception | None = None  # the first error of a read or a write, which prevents the commit
         self.read_failed = False  # if the cluster has failed a read, validating the others would probably fail too
@@ -62,6 +67,7 @@ class TxState:
     @contextmanager
     def guarded(self) -> Iterator[None]:
         """Runs a call of the `tx`. If it fails, the transaction does not commit, even if its function catches the error."""
+        self._calls += 1
         try:
             if self.over:
                 raise TypeError("a tx was used after its function had returned")
@@ -70,6 +76,28 @@ class TxState:
             self.refused = self.refused or error
             self.read_failed |= isinstance(error, TrivetError) and error.problem.get("status", 500) >= 500
             raise
+        except CancelledError:
+            if not self.over:  # the function may go on, as after `asyncio.wait_for`
+                self.refused = self.refused or TrivetError({"code": "aborted", "detail": "a read of a tx was canceled"})
+            raise
+        finally:
+            self._calls -= 1
+            if self._idle and not self._calls:
+                self._idle.set()
+
+    async def close(self) -> None:
+        """Ends the function's use of the `tx`, and waits for its reads.
+
+        Such a read may hold a turn, or be followed by a write that comes too late, which must prevent the commit of the
+        others.
+        """
+        self.over = True
+        if any(getcoroutinestate(get) == CORO_CREATED for get in self.gets):
+            self.refused = self.refused or TypeError("a get of a tx was not awaited")
+        if self._calls:
+            self._idle = self.api.runtime.event()
+            if self._calls:  # another thread may have ended the last one meanwhile
+                await self.api.runtime.wait(self._idle, self._deadline - monotonic())
 
     async def get_many(self, keys: Sequence[str]) -> list[Item | None]:
         """Returns the items of keys, as the earlier puts and deletes have left them."""
@@ -84,11 +112,15 @@ class TxState:
 
     def _own_write(self, key: str) -> Fields | None:
         _check_key(key)
-        op = self._writes[self._written[key]] if key in self._written else None
+        op = self.buffered(key)
         if self._in_ops(key) or (op and op["op"] not in _REPLACING):
             detail = f"cannot read {key!r}: the result of its earlier write is not known until the commit"
             raise _refusal("bad_request", detail)
         return op
+
+    def buffered(self, key: str) -> Fields | None:
+        """Returns the operation that a call of the `tx` has buffered for a key."""
+        return self._writes[self._written[key]] if key in self._written else None
 
     def _after(self, op: Fields) -> Fields | None:
         """Returns what a get finds after a put or a delete, except that the version and the revisions are 0."""

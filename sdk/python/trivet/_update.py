@@ -108,11 +108,19 @@ class Update:
                     if put or (old and value_of(old) is not None and not state.writes(key)):
                         return False
                     continue
-                value64 = state.encode(value)
-                if put or not old or value64 != state.encode(value_of(old)):
-                    # An existing key keeps its TTL, and stays evictable.
-                    kept = present(keep_lease=True, evictable=old.get("evictable")) if old else self._if_new
-                    state.write({"op": "put", **key_field(key), "value64": value64, **kept}, key)
+                value64, own = state.encode(value), state.buffered(key)
+                if own and own.get("value64") == value64:
+                    continue
+                if not put and old and value64 == state.encode(value_of(old)):
+                    continue
+                if own:
+                    raise TypeError(
+                        f"the function of an update has written {key!r} through its tx, and also returned a new value "
+                        "for it: return None for that key"
+                    )
+                # An existing key keeps its TTL, and stays evictable.
+                kept = present(keep_lease=True, evictable=old.get("evictable")) if old else self._if_new
+                state.write({"op": "put", **key_field(key), "value64": value64, **kept}, key)
             return True
 
         return [item and item.value for item in await state.get_many(self.keys)], store

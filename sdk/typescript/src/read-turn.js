@@ -1,6 +1,9 @@
 /** @import { Turn, Turns } from './turns.js' */
 import { now } from './time.js';
 
+/** Tells the name of a key's turn from that of a query or a listing. @param {string} name */
+export const isKey = (name) => !name.startsWith('\0');
+
 /**
  * The turn that a transaction takes at a key, a query or a listing, just before its function reads that. It waits for
  * the turn of the read that has caused its last conflict. Without a conflict, it waits only if the holder of a turn has
@@ -20,18 +23,22 @@ export class ReadTurn {
 
   /**
    * @param {Turns} turns
+   * @param {boolean} holdsKeys Set for an update, which takes the turn of a conflicting key together with those of its
+   *   own keys. If it waited here, two updates could wait for each other.
    * @param {number} deadline
    * @param {AbortSignal} [signal]
    */
-  constructor(turns, deadline, signal) {
+  constructor(turns, holdsKeys, deadline, signal) {
     this.turns = turns;
+    this.holdsKeys = holdsKeys;
     this.deadline = deadline;
     this.signal = signal;
   }
 
   /** Reports whether the transaction must `take` a turn before a read. @type {(name: string, read: string) => boolean} */
   isDue(name, read) {
-    return !this.#taking && (this.name === undefined ? this.turns.readOf(name) === read : this.name === name);
+    if (this.#taking || (this.holdsKeys && isKey(name))) return false;
+    return this.name === undefined ? this.turns.readOf(name) === read : this.name === name;
   }
 
   /** @type {(name: string, read: string) => Promise<void>} */

@@ -11,7 +11,7 @@
  * @property {(txn: Txn) => Promise<TxnResult>} [commit] Sends the commit, even if the function has written nothing.
  */
 import { hasCode, TrivetError } from './errors.js';
-import { ReadTurn } from './read-turn.js';
+import { isKey, ReadTurn } from './read-turn.js';
 import { now, pause } from './time.js';
 import { TxState } from './tx-state.js';
 
@@ -24,8 +24,9 @@ const longestPause = 1000;
 export async function transact(api, body, options) {
   const { keys = [], timeout = api.transport.config.timeout, signal } = options;
   const deadline = now() + timeout;
-  const readTurn = new ReadTurn(api.turns, deadline, signal);
-  let turn = await api.turns.take(keys, 0, deadline, signal);
+  const readTurn = new ReadTurn(api.turns, keys.length > 0, deadline, signal);
+  let turnKeys = keys;
+  let turn = await api.turns.take(turnKeys, 0, deadline, signal);
   let state;
   try {
     for (let conflicts = 1; ; conflicts++) {
@@ -34,8 +35,11 @@ export async function transact(api, body, options) {
       const outcome = await attempt(state, turn, body, options);
       if (outcome) return outcome.result;
       const round = now() - readTurn.waited - began;
-      const changed = await changedReads(state, [...keys, readTurn.name], options.record?.key);
-      readTurn.conflicted(changed.filter((name) => !keys.includes(name)));
+      const changed = await changedReads(state, [...turnKeys, readTurn.name], options.record?.key);
+      const others = changed.filter((name) => !turnKeys.includes(name));
+      readTurn.conflicted(others);
+      const otherKey = readTurn.holdsKeys ? others.find(isKey) : undefined;
+      if (otherKey) turnKeys = [...keys, otherKey];
       const spare = deadline - now() - 2 * round;
       if (spare <= 0) {
         const detail = 'other writes changed what the transaction had read until its timeout';
@@ -43,10 +47,10 @@ export async function transact(api, body, options) {
       }
       // The first pauses are short, because other transactions may be waiting for this one's turn.
       await pause(Math.random() * Math.min(round * Math.min(2 ** conflicts / 8, 64), longestPause, spare), signal);
-      if (!turn.granted()) {
+      if (otherKey || !turn.granted()) {
         readTurn.end(true); // the turns of the keys come first, or two transactions could wait for each other
         turn.end();
-        turn = await api.turns.take(keys, conflicts, deadline, signal);
+        turn = await api.turns.take(turnKeys, conflicts, deadline, signal);
       }
     }
   } finally {

@@ -114,12 +114,17 @@ export class TxState {
   /** @type {(key: string) => Read | undefined} */
   #ownWrite(key) {
     checkKey(key);
-    const op = this.#writes[this.#written.get(key) ?? -1];
+    const op = this.buffered(key);
     if (this.#inOps(key) || (op && !replacesValue(op))) {
       const detail = `cannot read ${JSON.stringify(key)}: the result of its earlier write is not known until the commit`;
       throw refusal('bad_request', detail);
     }
     return op && (op.op === 'put' ? readOfPut(key, op.value64 ?? '') : {});
+  }
+
+  /** Returns the operation that a call of the `tx` has buffered for a key. @param {string} key */
+  buffered(key) {
+    return this.#writes[this.#written.get(key) ?? -1];
   }
 
   /** @param {string} key */

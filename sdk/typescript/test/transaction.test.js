@@ -97,3 +97,37 @@ test('a transaction does not race the holder of a turn who has made the same rea
     assert.deepEqual([runs, await valuesOf([key])], [['holder', 'holder', 'late'], [2]]);
   }
 });
+
+test('an update does not undo what its tx has written to its key', async () => {
+  const [, a] = newKeys();
+  await trivet.update(a, (_, tx) => (tx.put(a, 1, { ttl: '1h' }), 1));
+  assert.ok((await trivet.get(a)).remaining > 0);
+  for (const write of [(tx) => tx.delete(a), (tx) => tx.put(a, 5)]) {
+    const change = (n, tx) => (write(tx), n - 1);
+    await assert.rejects(trivet.update(a, change), /through its tx, and also returned/);
+  }
+  assert.deepEqual(await valuesOf([a]), [1]);
+});
+
+test("two updates that conflict at each other's keys do not wait for each other", async (t) => {
+  const { setTimeout: later } = globalThis;
+  const longestChange = 1000; // after which a turn is passed on, which would end the deadlock
+  t.mock.method(globalThis, 'setTimeout', (call, ms, ...rest) =>
+    ms === longestChange ? later(call, 600_000, ...rest).unref() : later(call, ms, ...rest),
+  );
+  const [, a, b] = newKeys();
+  const bothHaveRead = Promise.withResolvers();
+  let reads = 0;
+  const update = (key, other) => {
+    let runs = 0;
+    const change = async (_, tx) => {
+      await tx.get(other);
+      if (++reads === 2) bothHaveRead.resolve();
+      await bothHaveRead.promise;
+      if (++runs === 1) await trivet.put(other, 0);
+      return 1;
+    };
+    return trivet.update(key, change, { signal: AbortSignal.timeout(20_000) });
+  };
+  assert.deepEqual(await Promise.all([update(a, b), update(b, a)]), [1, 1]);
+});
