@@ -66,15 +66,13 @@ const routes = {
     const { id, item, quantity } = await decode(request);
     if (!validID(id) || !validID(item) || !Number.isInteger(quantity) || quantity < 1 || quantity > 1000) refuse('bad_request');
     const order = `${customer}/${id}`;
-    const { succeeded } = await trivet.txn({
-      if: [{ key: `orders/${order}`, target: 'version', op: '==', number: 0 }],
-      then: [
-        { op: 'patch', key: `items/${item}`, add: [{ field: '/stock', delta: -quantity, min: 0 }] },
-        { op: 'put', key: `orders/${order}`, json: { id, customer, item, quantity, status: 'new', created: new Date() } },
-        { op: 'enqueue', queue: 'mail', group: customer, json: { to: email, order } },
-      ],
+    return trivet.transaction(async (tx) => {
+      if (await tx.get(`orders/${order}`)) return [200, { id }];
+      tx.add(`items/${item}`, -quantity, { field: '/stock', min: 0 });
+      tx.put(`orders/${order}`, { id, customer, item, quantity, status: 'new', created: new Date() });
+      tx.enqueue('mail', { to: email, order }, { group: customer });
+      return [201, { id }];
     });
-    return [succeeded ? 201 : 200, { id }];
   },
 
   async 'GET /orders'(request, params) {

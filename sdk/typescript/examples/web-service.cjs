@@ -96,17 +96,15 @@ app.get('/orders/:customer', async ({ params, query }, res) => {
 
 // need: migration
 app.post('/migrate', async (req, res) => {
-  const batch = [];
-  const flush = () => trivet.txn({ then: batch.splice(0) });
-  for await (const { key } of trivet.list('orders/')) {
-    const lacksCurrency = [
-      { key, target: 'version', op: '>', number: 0 },
-      { key, target: 'field', field: '/currency', op: 'is_null' },
-    ];
-    if (batch.push({ op: 'txn', if: lacksCurrency, then: [{ op: 'patch', key, json: { currency: 'EUR' } }] }) === 100)
-      await flush();
-  }
-  await flush();
+  const backfill = (keys) =>
+    trivet.transaction(async (tx) => {
+      for (const order of await tx.getMany(keys)) {
+        if (order && !order.value.currency) tx.patch(order.key, { currency: 'EUR' });
+      }
+    });
+  const keys = [];
+  for await (const { key } of trivet.list('orders/')) if (keys.push(key) === 100) await backfill(keys.splice(0));
+  await backfill(keys);
   res.sendStatus(200);
 });
 

@@ -99,16 +99,14 @@ def orders(request: HttpRequest, customer: str) -> HttpResponse:
 # need: migration
 @route("migrate")
 def migrate(request: HttpRequest) -> HttpResponse:
-    def backfill(key: str) -> dict[str, object]:
-        lacks = [
-            {"key": key, "target": "version", "op": ">", "number": 0},
-            {"key": key, "target": "field", "field": "/currency", "op": "is_null"},
-        ]
-        return {"op": "txn", "if": lacks, "then": [{"op": "patch", "key": key, "json": {"currency": "EUR"}}]}
+    def backfill(tx: Tx) -> None:
+        for order in tx.get_many(keys):
+            if order and not order.value.get("currency"):
+                tx.patch(order.key, {"currency": "EUR"})
 
     items = trivet.list("orders/")
-    while batch := [backfill(item.key) for item in itertools.islice(items, 100)]:
-        trivet.txn(then=batch)
+    while keys := [item.key for item in itertools.islice(items, 100)]:
+        trivet.transaction(backfill)
     return HttpResponse()
 
 
