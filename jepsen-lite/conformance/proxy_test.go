@@ -27,6 +27,8 @@ type proxy struct {
 
 	mu     sync.Mutex
 	faults []*fault
+	// added also has the faults that have ended.
+	added []*fault
 }
 
 // fault is what the proxy does with some requests. README.md describes the fields.
@@ -40,7 +42,9 @@ type fault struct {
 
 	pattern *regexp.Regexp
 	ended   chan struct{}
-	seen    int // guarded by proxy.mu
+	// These are guarded by proxy.mu.
+	seen  int
+	acted bool
 }
 
 func startProxy(ctx context.Context, member string) *proxy {
@@ -67,7 +71,7 @@ func (p *proxy) add(fields object) (*fault, error) {
 	f.pattern = regexp.MustCompile("(?s)" + f.Match)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.faults = append(p.faults, f)
+	p.faults, p.added = append(p.faults, f), append(p.added, f)
 	return f, nil
 }
 
@@ -75,6 +79,18 @@ func (p *proxy) count(f *fault) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return f.seen
+}
+
+// idleFault returns an error if a fault has acted on no request, because its rule has then tested nothing.
+func (p *proxy) idleFault() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range p.added {
+		if f.Do != "count" && !f.acted {
+			return fmt.Errorf("the fault %q for %q has acted on no request", f.Do, f.Match)
+		}
+	}
+	return nil
 }
 
 // end removes a fault, and forwards the requests that it holds.
@@ -105,6 +121,7 @@ func (p *proxy) faultOf(r *http.Request) *fault {
 			first = f
 		}
 	}
+	first.acted = true
 	return first
 }
 

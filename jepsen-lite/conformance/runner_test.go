@@ -92,7 +92,7 @@ func (r *run) execute() {
 		r.variables = object{"id": id, "client": client}
 		err = r.steps(r.rule.Steps, nil)
 	}
-	r.abort(cmp.Or(err, errPassed))
+	r.abort(cmp.Or(err, r.proxy.idleFault(), errPassed))
 	switch cause := context.Cause(r.ctx); cause {
 	case errPassed:
 	case context.DeadlineExceeded:

@@ -146,8 +146,8 @@
   steps:
     - {put: [$id/a, 1], as: first}
     - transaction: []
-      function: [{tx.list: [$id/], with: {revision: $first.revision}, refused: revision}, {throw: refused}]
-      fails: thrown
+      function: [{tx.list: [$id/], with: {revision: $first.revision}, refused: revision}, {tx.put: [$id, 1]}]
+      refused: revision
     - each: {call: [put, add], ttl: [0, -1]}
       transaction: []
       function: [{tx.$call: [$id, 1], with: {ttl: $ttl}, refused: ttl}]
