@@ -1,7 +1,7 @@
 // @ts-check
 // Runs everything that changes the cluster, one action at a time, and reports how it ended: done, not done and why,
 // or unknown. The message stays, also on other pages, until the next action or until it is dismissed.
-import { clock, h } from './dom.js';
+import { clock, h, sentence } from './dom.js';
 import { patch } from './patch.js';
 
 /**
@@ -57,9 +57,12 @@ function disableWhileBusy() {
 }
 addEventListener('released', disableWhileBusy); // an update that patch held back may predate an action's start or end
 
-/** @param {string} reason */
-const sentence = (reason) =>
-  reason.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, '.');
+/** How many tokens were refused. A message is only for the token that started its action. */
+let refusedTokens = 0;
+addEventListener('refused', () => {
+  refusedTokens++;
+  show(null);
+});
 
 /**
  * act runs an action unless another is running, and reports "SUBJECT was VERB" or why not.
@@ -71,17 +74,21 @@ const sentence = (reason) =>
 export async function act(subject, verb, run) {
   if (busy()) return false;
   const focused = document.activeElement;
+  const mine = refusedTokens;
+  /** @param {Omit<Outcome, 'at'>} next */
+  const report = (next) => void (mine === refusedTokens && show(next));
   /** @param {string} [detail] */
-  const progress = (detail) => show({ state: 'running', summary: `${subject} is being ${verb}…`, detail });
+  const progress = (detail) => report({ state: 'running', summary: `${subject} is being ${verb}…`, detail });
   progress();
   try {
-    show({ state: 'done', summary: `${subject} was ${verb}.`, detail: (await run(progress)) || undefined });
+    report({ state: 'done', summary: `${subject} was ${verb}.`, detail: (await run(progress)) || undefined });
     return true;
   } catch (thrown) {
     const error = /** @type {import('./types.js').Failure & { partial?: string }} */ (thrown);
     const failure = { partial: error.partial, detail: sentence(error.message), unavailable: error.unavailable };
-    if (error.outcome === 'not_applied') show({ state: 'refused', summary: `${subject} was not ${verb}.`, ...failure });
-    else show({ state: 'unknown', summary: `${subject} may have been ${verb}. Check before you retry.`, ...failure });
+    if (error.outcome === 'not_applied')
+      report({ state: 'refused', summary: `${subject} was not ${verb}.`, ...failure });
+    else report({ state: 'unknown', summary: `${subject} may have been ${verb}. Check before you retry.`, ...failure });
     return false;
   } finally {
     // A button loses the focus when it is disabled.

@@ -1,6 +1,7 @@
-import { h, text, num, size, some, nameOf } from './dom.js';
+import { h, text, clock, num, size, some, nameOf } from './dom.js';
 import { read } from './api.js';
 import { poll } from './poll.js';
+import { remembered, reveal } from './place.js';
 import { admin } from './access.js';
 import { table, keyLink, preview } from './table.js';
 
@@ -12,26 +13,31 @@ export function open(main) {
   const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Indexed', 'Skipped', 'Size']);
   const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
   main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
-  let shown, first; // first is shown if the address names no index, and a newer one does not take its place
-  return poll(async signal => {
-    try {
-      const all = (await read('/v1/indexes', {}, { signal })).indexes;
-      if (signal.aborted) return;
-      const wanted = new URLSearchParams(location.search).get('index') ?? (first ??= all[0]?.name), index = all.find(x => x.name === wanted);
-      indexes.update(all, x => x.name, x => [
-        h('a', { href: '/ui/indexes?' + new URLSearchParams({ index: x.name }), 'aria-current': x === index && 'true' }, x.name),
-        h('span', { class: 'mono' }, nameOf(x, 'prefix')),
-        x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''}${f.each ? ', each element' : ''}${'default' in f ? ', default ' + JSON.stringify(f.default) : ''})`).join(', ') + (x.unique ? ' · unique' : x.strict ? ' · strict' : ''),
-        state(x), x.documents == null ? num(x.entries) : `${num(x.documents)} of ${some(x.total, 'document')}`, h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
-      text(note, wanted && !index ? `Index ${wanted} does not exist${admin() ? '' : ', or this token may not read it'}.` : all.length ? ''
-        : admin() ? 'There are no indexes. Create one with trivet index create.' : 'There are no indexes that this token may read.');
-      text(failure, index?.error ? `${index.name}: ${index.error}`
-        : index?.state === 'ready' && index.skipped > 0 && !index.entries ? `${index.name} has no entries, because it skips documents. Press "Check all documents" for the cause and the fix.` : '');
-      const definition = index && JSON.stringify([index.name, nameOf(index, 'prefix'), index.fields, index.unique, index.strict, index.state]);
-      if (definition !== shown) detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [report(index)] : []));
-      shown = definition;
-    } catch (e) { if (!signal.aborted) text(note, e.message); }
+  let shown, first, all = []; // first is shown if the address names no index, and a newer one does not take its place
+  const page = poll(async signal => {
+    all = (await read('/v1/indexes', {}, { signal })).indexes;
+    if (signal.aborted) return;
+    const wanted = new URLSearchParams(location.search).get('index') ?? (first ??= all[0]?.name), index = all.find(x => x.name === wanted);
+    indexes.update(all, x => x.name, x => [
+      h('a', { href: '/ui/indexes?' + new URLSearchParams({ index: x.name }), 'aria-current': x === index && 'true' }, x.name),
+      h('span', { class: 'mono' }, nameOf(x, 'prefix')),
+      x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''}${f.each ? ', each element' : ''}${'default' in f ? ', default ' + JSON.stringify(f.default) : ''})`).join(', ') + (x.unique ? ' · unique' : x.strict ? ' · strict' : ''),
+      state(x), x.documents == null ? num(x.entries) : `${num(x.documents)} of ${some(x.total, 'document')}`, h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
+    text(note, wanted && !index ? `Index ${wanted} does not exist${admin() ? '' : ', or this token may not read it'}.` : all.length ? ''
+      : admin() ? 'There are no indexes. Create one with trivet index create.' : 'There are no indexes that this token may read.');
+    text(failure, index?.error ? `${index.name}: ${index.error}`
+      : index?.state === 'ready' && index.skipped > 0 && !index.entries ? `${index.name} has no entries, because it skips documents. Press "Check all documents" for the cause and the fix.` : '');
+    const definition = index && JSON.stringify([index.name, nameOf(index, 'prefix'), index.fields, index.unique, index.strict, index.state]);
+    if (definition === shown) return;
+    detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [remembered('report ' + definition, () => report(index))] : []));
+    if (index && !shown && new URLSearchParams(location.search).has('index')) reveal(detail);
+    shown = definition;
   }, 1000);
+  return { end: page.end, go() {
+    if (!all.some(x => x.name === first)) first = undefined;
+    shown = null; // the new address has its own query
+    page.go();
+  } };
 }
 
 function state(x) {
@@ -51,7 +57,7 @@ function report({ name }) {
       const rows = [...duplicates.items, ...skipped.items, ...incomplete.items];
       findings.update(rows, JSON.stringify, it => it.items
         ? [it.items.flatMap(key => [keyLink(key), ' ']), `${num(it.count)} documents have equal values`] : [keyLink(it), it.reason]);
-      text(note, `${some(duplicates.count, 'group')} of duplicates, ${num(skipped.count)} skipped, ${num(incomplete.count)} incomplete.` +
+      text(note, `At ${clock(Date.now())}: ${some(duplicates.count, 'group')} of duplicates, ${num(skipped.count)} skipped, ${num(incomplete.count)} incomplete.` +
         (rows.length < duplicates.count + skipped.count + incomplete.count ? ' Up to 100 of each are listed.' : ''));
     } catch (e) { text(note, e.message); }
     button.disabled = false;
@@ -78,8 +84,9 @@ function queryForm({ name, fields }) {
   const controls = [...equal, from, start, to, end, prefix];
   const reverse = h('select', { name: 'order' }, h('option', {}, 'Ascending'), h('option', {}, 'Descending'));
   const startLabel = h('span'), endLabel = h('span'), prefixLabel = h('span'), note = h('p', { class: 'soft note', role: 'status' }), results = table('Results', ['Key', 'Document']);
-  const more = h('button', { hidden: true, onclick: () => { history.replaceState({ rows: items.length + pageSize }, ''); fetchPage(); } }, 'Show more');
-  let query, items, pending;
+  const more = h('button', { hidden: true, onclick: () => { length().rows = items.length + pageSize; fetchPage(); } }, 'Show more');
+  const length = () => remembered('results ' + location.search, () => ({ rows: pageSize }));
+  let query, items, pending, queriedAt;
 
   // The range applies to the first field without a value. An empty box before a filled one stands for the default "", if the field has that.
   const fixed = () => { const i = equal.findIndex((e, i) => !e.value && !(fields[i].default === '' && equal.slice(i).some(later => later.value))); return i < 0 ? fields.length : i; };
@@ -107,28 +114,29 @@ function queryForm({ name, fields }) {
       items.push(...page.items.map(it => ({ key: it.key, key64: it.key64, revision: it.mod_revision, text: preview(it) })));
       query.after = page.next;
       results.update(items, JSON.stringify, it => [keyLink(it), h('span', { class: 'mono' }, it.text)]);
-      text(note, items.length ? (page.next ? `The first ${num(items.length)} of ` : '') + some(page.count, 'document') + '.' : 'No document matches.');
+      text(note, (items.length ? (page.next ? `The first ${num(items.length)} of ` : '') + some(page.count, 'document') + '.' : 'No document matches.') + ` Queried at ${clock(queriedAt)}.`);
       more.hidden = !page.next;
     } catch (e) { if (!signal.aborted) text(note, e.message); }
   }
   function submit(e) {
     e.preventDefault();
     // The address holds the query, so that Back and a reload return to it.
-    history.replaceState(null, '', '?' + new URLSearchParams([['index', name], ...[...controls, reverse].filter(c => c.value).map(c => [c.name, c.value])]));
-    run();
+    history.replaceState(history.state, '', '?' + new URLSearchParams([['index', name], ...[...controls, reverse].filter(c => c.value).map(c => [c.name, c.value])]));
+    run(length().rows = pageSize);
   }
   function run(rows) {
     label();
     pending?.abort();
     results.update(items = []);
     more.hidden = true;
+    queriedAt = Date.now();
     try { query = entered(); } catch (wrong) { return text(note, wrong.message); }
     fetchPage(rows);
   }
   const saved = new URLSearchParams(location.search);
   for (const c of [...controls, reverse]) if (saved.has(c.name)) c.value = saved.get(c.name);
   label();
-  if (saved.has('order')) run(Math.min(history.state?.rows ?? pageSize, maxRows));
+  if (saved.has('order')) run(Math.min(length().rows, maxRows));
   const bound = (caption, comparison, box) => h('label', { class: 'bound', for: box.id = box.name }, caption, comparison, box);
   return h('section', {}, h('h2', {}, `Query ${name}`),
     h('form', { class: 'query', onsubmit: submit, oninput: label },

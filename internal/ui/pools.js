@@ -1,18 +1,21 @@
 // @ts-check
 // The Pools page: a row for each instance of a pool, and a square for each partition that the instance owns.
 import { may, mayAll } from './access.js';
-import { act, actionButton } from './action.js';
+import { NotDone, act, actionButton } from './action.js';
 import { call, read } from './api.js';
 import { h, num, some, visible } from './dom.js';
 import { patch } from './patch.js';
 import { poll } from './poll.js';
 
 /**
- * @typedef {{ id: string, address: string, state: string, owned: number, releasing: number }} Instance
+ * @typedef {{ id: string, address: string, weight: number, state: string, owned: number, releasing: number }} Instance
  * @typedef {{ partition: number, owner: string, token: number, state: string }} Owner
  * @typedef {{ id: string, down?: { instance: string, reason: string }[] }} Follower
  * @typedef {{ name: string, partitions: number, instances: Instance[], owners: Owner[], followers?: Follower[] }} Pool
  */
+
+const undoChecks = 8;
+const undoCheckMS = 250;
 
 /** @param {string} name */
 const pathOf = (name) => '/v1/pools/' + encodeURIComponent(name);
@@ -39,20 +42,44 @@ function effectOfDrain(pool, instance) {
   return `It gives its ${some(instance.owned, 'partition')} to the others${warning}.`;
 }
 
+/** @type {(pool: Pool, instance: Instance) => string} */
+const drainPath = (pool, instance) => `${pathOf(pool.name)}/instances/${encodeURIComponent(instance.id)}/drain`;
+
 /**
- * setDrained drains an instance, or undoes its drain.
  * @param {Pool} pool
  * @param {Instance} instance
- * @param {boolean} drained
  */
-async function setDrained(pool, instance, drained) {
-  const undo = 'Press "Undo drain" to return it to service. A restart of the instance also ends the drain.';
-  if (drained && !confirm(`Drain ${instance.id}? ${effectOfDrain(pool, instance)} ${undo}`)) return;
-  await act(`The drain of ${instance.id}`, drained ? 'started' : 'undone', async () => {
-    await call(`${pathOf(pool.name)}/instances/${encodeURIComponent(instance.id)}/drain`, {
-      method: drained ? 'POST' : 'DELETE',
-    });
-    if (drained) return undo;
+async function drain(pool, instance) {
+  const undo = 'Press "Undo drain" to return it to service.';
+  if (!confirm(`Drain ${instance.id}? ${effectOfDrain(pool, instance)} ${undo}`)) return;
+  await act(`The drain of ${instance.id}`, 'started', async () => {
+    await call(drainPath(pool, instance), { method: 'POST' });
+    return undo;
+  });
+}
+
+/**
+ * undoDrain ends a drain. The cluster does not know whether an instance is stopping, but one that is drains itself
+ * again, so the outcome is known only after a moment.
+ * @param {Pool} pool
+ * @param {Instance} instance
+ */
+async function undoDrain(pool, instance) {
+  const state = async () => {
+    /** @type {Pool} */
+    const { instances } = await call(pathOf(pool.name));
+    return instances.find(({ id }) => id === instance.id)?.state;
+  };
+  await act(`The drain of ${instance.id}`, 'undone', async () => {
+    if ((await state()) === 'ready') throw new NotDone('It had already ended');
+    await call(drainPath(pool, instance), { method: 'DELETE' });
+    for (let i = 0; i < undoChecks; i++) {
+      await new Promise((resolve) => setTimeout(resolve, undoCheckMS));
+      const now = await state().catch(() => 'unknown');
+      if (now === 'unknown') return 'Whether the instance stays in service could not be checked.';
+      if (!now) throw new NotDone('The instance has left the pool');
+      if (now !== 'ready') throw new NotDone('The instance was drained again at once, as happens while it is stopping');
+    }
   });
 }
 
@@ -67,11 +94,12 @@ function instanceRows(pool, refresh) {
     const ready = instance.state === 'ready';
     const down = reports.get(instance.id) ?? [];
     const facts = [
-      instance.address,
+      instance.address !== instance.id && instance.address,
       ready && down.length ? 'down' : instance.state,
+      `weight ${num(instance.weight)}`,
       some(instance.owned, 'partition') + (instance.releasing ? `, ${num(instance.releasing)} asked back` : ''),
     ];
-    const onclick = () => setDrained(pool, instance, ready).then(refresh);
+    const onclick = () => (ready ? drain : undoDrain)(pool, instance).then(refresh);
     const button = may('write', 'pools', pool.name + '/') && actionButton(ready ? 'Drain' : 'Undo drain', { onclick });
     const squares = (owners.get(instance.id) ?? []).map(({ partition, token, state }) =>
       h('li', {
@@ -82,7 +110,7 @@ function instanceRows(pool, refresh) {
     return h(
       'section',
       { 'data-key': `${pool.name}/${instance.id}`, class: 'instance' + (ready && !down.length ? '' : ' troubled') },
-      h('h2', {}, instance.id, h('span', {}, ' ' + facts.join('  ·  ')), button),
+      h('h2', {}, instance.id, h('span', {}, ' ' + facts.filter(Boolean).join('  ·  ')), button),
       down.map(({ follower, reason }) =>
         h('p', { class: 'asof' }, `The load balancer ${visible(follower)} reports it down: ${reason}`),
       ),
@@ -122,12 +150,13 @@ export function open(main) {
   let first;
   /** @type {string | undefined} */
   let shown;
+  /** @type {string[]} */
+  let names = [];
 
   const page = poll(async (/** @type {AbortSignal} */ signal) => {
     const wanted = new URLSearchParams(location.search).get('pool');
     try {
-      /** @type {string[]} */
-      const names = (await read('/v1/pools', {}, { signal })).pools.map((/** @type {Pool} */ pool) => pool.name);
+      names = (await read('/v1/pools', {}, { signal })).pools.map((/** @type {Pool} */ pool) => pool.name);
       const name = wanted ?? (first ??= names[0]);
       /** @type {Pool | null} */
       const pool = names.includes(name) ? await read(pathOf(name), {}, { signal }) : null;
@@ -147,10 +176,15 @@ export function open(main) {
       patch(instances, pool && instanceRows(pool, page.go));
       shown = name;
     } catch (error) {
-      if (signal.aborted) return;
-      if ((wanted ?? first) !== shown) patch(instances);
-      patch(note, `The pool cannot be read, so this may be out of date: ${/** @type {Error} */ (error).message}`);
+      if (!signal.aborted && (wanted ?? first) !== shown) for (const part of [note, instances]) patch(part);
+      throw error;
     }
   }, 1000);
-  return page;
+  return {
+    go() {
+      if (!names.includes(first ?? '')) first = undefined;
+      void page.go();
+    },
+    end: page.end,
+  };
 }

@@ -1,7 +1,8 @@
 import { h, text, attr, num, some, nameOf, visible } from './dom.js';
-import { Problem, call, op, ops, read } from './api.js';
+import { Problem, call, op, ops, read, refusal, whyUnread } from './api.js';
 import { NotDone, act, actionButton } from './action.js';
 import { poll } from './poll.js';
+import { remembered, reveal } from './place.js';
 import { go } from './nav.js';
 import { mayAll } from './access.js';
 import { parseDuration } from './expiry.js';
@@ -34,10 +35,11 @@ export function open(main) {
   const queues = table('Queues', ['Queue', 'Ready', 'In flight', 'Delayed', 'Dead', 'Blocked', 'Oldest ready', 'Oldest blocked']);
   const letters = table('Dead letters', ['Job', 'Attempts', 'Payload', 'Last error', 'Details', 'Actions']);
   const queuesNote = status(), lettersNote = status(), title = h('h2');
-  let queueLimit = queuesPerPage, letterLimit = lettersPerPage, selected, view, info = {}, listAt = 0;
+  const queueList = () => remembered('queues', () => ({ limit: queuesPerPage })), jobList = () => remembered('jobs ' + view, () => ({ limit: lettersPerPage }));
+  let selected, view, info = {}, listAt = 0;
   const refresh = () => { listAt = 0; page.go(); };
-  const moreQueues = h('button', { hidden: true, onclick: () => { queueLimit = Math.min(queueLimit + queuesPerPage, maxRows); page.go(); } }, 'Show more queues');
-  const moreLetters = h('button', { hidden: true, onclick: () => { letterLimit = Math.min(letterLimit * 2, maxRows); refresh(); } }, 'Show more jobs');
+  const moreQueues = h('button', { hidden: true, onclick: () => { queueList().limit = Math.min(queueList().limit + queuesPerPage, maxRows); page.go(); } }, 'Show more queues');
+  const moreLetters = h('button', { hidden: true, onclick: () => { jobList().limit = Math.min(jobList().limit * 2, maxRows); refresh(); } }, 'Show more jobs');
   const tabs = Object.keys(states).map(state => h('a', { 'data-state': state }));
   const input = (name, placeholder) => h('input', { name, placeholder, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' });
   const form = (kind, label, box, button, submit) =>
@@ -66,9 +68,11 @@ export function open(main) {
 
   function retain(time) {
     const queue = selected, forever = /^(ever|0s?)?$/i.test(time);
-    if (!forever && !confirm(`Delete the dead letters of ${visible(queue)} after ${time}? For the existing ones, that time starts now.`)) return;
+    if (!forever && /\d/.test(time) && !confirm(`Delete the dead letters of ${visible(queue)} after ${time}? For the existing ones, that time starts now.`)) return;
     act(`The retention of ${visible(queue)}`, 'set', async () => {
-      await call(url(queue, '/retention'), { method: 'PUT', body: { dead: forever ? '0s' : time } });
+      await call(url(queue, '/retention'), { method: 'PUT', body: { dead: forever ? '0s' : time } }).catch(e => {
+        throw e.status === 400 ? new NotDone('Enter a duration with its unit, such as 12h or 7d, or "ever"') : e;
+      });
       retention.defaultValue = retention.value; // it is no longer an unsaved entry, so a refresh may replace it
       info.dead_retention = null;
       return forever ? 'Dead letters are kept until they are retried or deleted.' : `Dead letters are deleted after ${time}.`;
@@ -104,17 +108,17 @@ export function open(main) {
     let size = 0, cursor;
     do {
       const got = id ? { jobs: [await read(url(queue, '/jobs/' + encodeURIComponent(id)), {}, { signal })] }
-        : await read(url(queue, '/jobs'), { state, limit: Math.min(letterLimit - jobs.length, 1000), ...(cursor && { cursor }) }, { signal });
+        : await read(url(queue, '/jobs'), { state, limit: Math.min(jobList().limit - jobs.length, 1000), ...(cursor && { cursor }) }, { signal });
       for (const j of got.jobs) size += (j.value ?? j.value64).length;
       jobs.push(...got.jobs.map(summary));
       cursor = got.next;
-    } while (cursor && jobs.length < letterLimit);
+    } while (cursor && jobs.length < jobList().limit);
     return { jobs, size, more: !!cursor };
   }
 
   async function showLetters(queue, state, id, signal) {
     const prefix = `queues/${queue}/`, writable = mayAll('write', 'keys', prefix), before = info.dead_retention;
-    if (/^\.\.?$/.test(queue)) throw new Error('A browser cannot request a queue with this name. Use trivet queue.');
+    if (/^\.\.?$/.test(queue)) throw new Problem({ detail: 'A browser cannot request a queue with this name. Use trivet queue.' }, 400);
     const now = await read(url(queue, ''), {}, { signal });
     if (signal.aborted) return;
     info = now;
@@ -140,14 +144,14 @@ export function open(main) {
         actionButton('Delete', { 'aria-label': `Delete job ${j.id}`, onclick: () => change('delete_job', queue, j) }))]);
     text(lettersNote, more ? `Showing ${num(jobs.length)} of ${some(info[state], 'job')}.` : jobs.length ? ''
       : id ? 'This queue has no such job. A job that has finished or was deleted is gone.' : `This queue has no ${states[state].toLowerCase()}.`);
-    moreLetters.hidden = !more || letterLimit === maxRows;
+    moreLetters.hidden = !more || jobList().limit === maxRows;
   }
 
   const page = poll(async signal => {
     const params = new URLSearchParams(location.search), id = params.get('job'), state = Object.hasOwn(states, params.get('state')) ? params.get('state') : 'dead';
-    let name = params.get('queue');
+    let name = params.get('queue'), failure;
     try {
-      const got = await read('/v1/queues', { limit: queueLimit }, { signal });
+      const got = await read('/v1/queues', { limit: queueList().limit }, { signal });
       if (signal.aborted) return;
       name ??= selected ?? got.queues.find(q => q.dead && q.name)?.name;
       queues.update(got.queues, q => nameOf(q, 'name'), q => [
@@ -157,20 +161,26 @@ export function open(main) {
         q.blocked ? age(q.oldest_blocked_seconds ?? 0) + (q.oldest_blocked_group ? `, group ${visible(q.oldest_blocked_group)}` : '') : '–']);
       text(queuesNote, got.queues.length ? '' : mayAll('read', 'keys', 'queues/') ? 'No queue has jobs. Add one with trivet queue enqueue.'
         : 'There are no queues with jobs that this token may read.');
-      moreQueues.hidden = !got.next || queueLimit === maxRows;
-    } catch (e) { if (signal.aborted) return; text(queuesNote, e.message); }
+      moreQueues.hidden = !got.next || queueList().limit === maxRows;
+    } catch (e) { if (signal.aborted) return; failure = e; }
     const chosen = name !== selected && params.has('queue');
     if (name !== selected) { selected = name; info = {}; retention.value = retention.defaultValue = ''; for (const el of writes) el.hidden = true; }
     if (view !== (view = JSON.stringify([name, state, id]))) {
-      letterLimit = lettersPerPage; listAt = 0; jobID.value = id ?? ''; moreLetters.hidden = true;
+      listAt = 0; jobID.value = id ?? ''; moreLetters.hidden = true;
       letters.update([]);
       text(lettersNote, '');
     }
-    if (dead.hidden = !name) return;
+    dead.hidden = !name;
+    if (failure) throw failure;
+    if (!name) return;
     text(title, `${id ? 'One job' : states[state]} of ${visible(name)}`);
     attr(letters.el, 'aria-label', id ? 'Job' : states[state]);
-    await showLetters(name, state, id, signal).catch(e => { listAt = 0; if (!signal.aborted) text(lettersNote, e.message); });
-    if (chosen && !signal.aborted && title.getBoundingClientRect().bottom > innerHeight) title.scrollIntoView(); // past a long list of queues
+    await showLetters(name, state, id, signal).catch(e => {
+      listAt = 0;
+      if (signal.aborted || !refusal(e)) throw e;
+      text(lettersNote, whyUnread(e, 'this queue'));
+    });
+    if (chosen && !signal.aborted) reveal(title); // past a long list of queues
   }, 2000);
   return page;
 }

@@ -55,7 +55,7 @@ export function keyLink(item, label) {
  * shortened leaves out the middle of a long name, because names mostly differ at their ends.
  * @param {string} name
  */
-const shortened = (name) =>
+export const shortened = (name) =>
   name.length > maxCharacters ? (name.slice(0, 120) + '…' + name.slice(-60)).toWellFormed() : name;
 
 /**

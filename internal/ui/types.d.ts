@@ -15,9 +15,10 @@ export interface Item extends KeyID {
   lease?: number | string;
   evictable?: boolean;
   reason?: string;
+  prev?: Item;
 }
 
-export type WatchFrame = { type: 'change'; events: Item[] } | { type: 'gap' };
+export type WatchFrame = { type: 'change'; revision: number; events: Item[] } | { type: 'gap' };
 
 /** What api.js throws. */
 export interface Failure extends Error {
@@ -30,10 +31,12 @@ export interface Failure extends Error {
 
 export interface ClusterEvent {
   t: number;
-  kind: 'gone' | 'back' | 'leads' | 'leaderless';
+  kind: 'gone' | 'back' | 'leads' | 'leaderless' | 'restarted';
   node: string;
   term?: number;
   cause?: 'election' | 'reelection' | 'transfer';
+  /** The members whose samples the event rests on. The page's own observations have none. */
+  witnesses?: string[];
 }
 
 export interface Page {

@@ -101,3 +101,42 @@ func TestEvictionsAreShown(t *testing.T) {
 	serve(t, c.Cluster).awaitSamples()
 	c.open("/ui/").until(`document.querySelector('.facts').textContent.endsWith('Evictions in 10 min0')`)
 }
+
+func TestFindingALease(t *testing.T) {
+	t.Parallel()
+	c := startAlone(t)
+	var granted, lock struct{ Lease uint64 }
+	require.NoError(t, json.Unmarshal([]byte(c.do("POST", "/v1/leases", `{"ttl":"1h"}`)), &granted))
+	for batch := range 3 {
+		var ops []string
+		for i := range 400 {
+			ops = append(ops, fmt.Sprintf(`{"op":"put","key":"many/%04d","value":"","lease":%d}`, batch*400+i, granted.Lease))
+		}
+		c.do("POST", "/v1/batch", `{"ops":[`+strings.Join(ops, ",")+`]}`)
+	}
+	require.NoError(t, json.Unmarshal([]byte(c.do("POST", "/v1/locks/nightly"+strings.Repeat("-long", 100), `{"ttl":"1h"}`)), &lock))
+	p := c.open("/ui/leases")
+	p.says("many/0000")
+	p.fits()
+	p.shoot("long-lock")
+	require.Greater(t, eval[float64](p, `document.querySelector('[data-label=Keys]').offsetWidth`), 200.0)
+
+	const ids = `[...document.querySelectorAll('[aria-label=Leases] tbody th')].map(th => th.textContent).join()`
+	search := func(text string) {
+		p.run(fmt.Sprintf(`const box = document.querySelector('input'); box.value = %q; box.form.requestSubmit()`, text))
+	}
+	for _, form := range []string{"%d ", "0x%x", "%016x"} {
+		search("nightly")
+		p.until(fmt.Sprintf(`%s === '%d'`, ids, lock.Lease))
+		search(fmt.Sprintf(form, granted.Lease))
+		p.until(fmt.Sprintf(`%s === '%d'`, ids, granted.Lease))
+	}
+	p.says("and 200 more")
+	p.press("Show more")
+	p.says("many/1199")
+
+	p.lose("/v1/kv")
+	search("other")
+	p.says("no response")
+	require.Empty(t, eval[string](p, ids))
+}

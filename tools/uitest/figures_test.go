@@ -57,9 +57,12 @@ func TestFigures(t *testing.T) {
 	p.do(chromedp.Navigate(c.url(1) + "/ui/"))
 	p.until(`document.querySelector('h1')?.textContent.startsWith('All')`)
 	with := during()
+	p.do(chromedp.Navigate(c.url(1) + "/ui/keys"))
+	p.until(`document.querySelector('.row.folder').click() ?? true`)
+	withTree := during()
 	median := func(v []float64) float64 { slices.Sort(v); return v[len(v)/2] }
-	fmt.Printf("first picture               %4.0f ms\nfolder of a million keys    %4.0f ms\nframe while scrolling, p95  %4.1f ms\nthe node, page open         %4.2f %% of a core more (%.2f without)\n",
-		median(first), median(folder), median(frames), with-without, without)
+	fmt.Printf("first picture               %4.0f ms\nfolder of a million keys    %4.0f ms\nframe while scrolling, p95  %4.1f ms\nthe node, page open         %4.2f %% of a core more (%.2f without)\nthe node, key tree open     %4.2f %% of a core more\n",
+		median(first), median(folder), median(frames), with-without, without, withTree-without)
 }
 
 // after returns how many milliseconds after an action the page is so, at the end of a frame.

@@ -1,6 +1,7 @@
 package uitest
 
 import (
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,14 +30,14 @@ func TestActionsWithoutALeaderSayWhyUntilItIsBack(t *testing.T) {
 	c.Member("n2").Kill()
 	c.Member("n3").Kill()
 	for _, p := range []*tab{pools, queues, overview} {
-		p.says("No leader.")
+		p.says("n1 cannot reach a quorum.")
 		p.yes()
 	}
 	require.True(t, eval[bool](pools, `(drain => { drain.click(); return drain.disabled && document.body.innerText.includes('is being started'); })(`+button("Drain")+`)`))
 	queues.press("Pause queue")
 	overview.change("tr:last-child", "Remove member")
 
-	const reason = "The cluster has no leader."
+	const reason = "This member has no leader."
 	queues.says("mail was not paused. " + reason)
 	overview.says("n3 was not removed. " + reason)
 	pools.says("was not started. " + reason)
@@ -74,7 +75,6 @@ func drainAndUndo(c *cluster) {
 	p.press("Drain")
 	p.until(`/no partition will have an owner.*Undo drain/.test(asked[0])`)
 	p.says("The drain of a was started.")
-	require.Contains(c.t, p.text(), "A restart of the instance also ends the drain.")
 	p.press("Undo drain")
 	p.says("The drain of a was undone.", "ready")
 
@@ -85,4 +85,52 @@ func drainAndUndo(c *cluster) {
 	p.shoot("pool")
 	p.press("Drain")
 	p.until(`/^Drain a. It gives its \d+ partitions? to the others, but they are all reported down/.test(asked[1])`)
+}
+
+func TestANewKeyWithAnExistingNameSaysSo(t *testing.T) {
+	c := shared(t)
+	key := c.unique("taken/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?make=" + key)
+	p.press("Write its value")
+	p.says("already exists")
+	require.Equal(t, "Name of the new key", eval[string](p, `document.activeElement.ariaLabel`))
+	p.shoot("name-taken")
+}
+
+func TestAQueueExplainsABadRetentionAndCountsADeletedJob(t *testing.T) {
+	c := shared(t)
+	queue := c.unique("flight-")
+	c.do("POST", "/v1/queues/"+queue+"/jobs", `{"value":""}`)
+	c.do("POST", "/v1/queues/"+queue+"/receive", `{"visibility":"5m"}`)
+	p := c.open("/ui/queues?state=in_flight&queue=" + queue)
+	p.says("Jobs in flight: 1")
+	p.yes()
+	p.press("Delete")
+	p.says("Jobs in flight: 0", "has no jobs in flight")
+	p.run(`const box = document.querySelector('[name=retention]'); box.value = 'soon'; box.form.requestSubmit()`)
+	p.says("was not set. Enter a duration with its unit")
+	require.Equal(t, 1, eval[int](p, `asked.length`))
+	p.shoot("retention")
+}
+
+func TestATokenSeesNoRawErrorAndNoMessageOfAnother(t *testing.T) {
+	t.Parallel()
+	c := startSecured(t, 1)
+	c.do("PUT", "/v1/pools/carts", `{"ttl":"1h"}`)
+	c.do("PUT", "/v1/pools/carts/instances/a", `{"address":"127.0.0.1:9001"}`)
+	limited := *c
+	limited.token = c.cli("token", "create", "deploy", "--one-pool", "carts")
+	for _, page := range []string{"watch", "keys?key=a", "queues?queue=mail"} {
+		p := limited.open("/ui/" + page)
+		p.until(`/This token may not read (this|all of these) (key|queue)/.test(document.querySelector('.value, .narrow').innerText)`)
+		p.shoot("no-rights-" + page[:4])
+	}
+	p := limited.open("/ui/pools")
+	p.yes()
+	p.press("Drain")
+	p.says("was started")
+	c.cli("token", "revoke", regexp.MustCompile(`"id":"(\w+)"`).FindStringSubmatch(limited.do("GET", "/v1/tokens/self", ""))[1])
+	p.says("Sign in")
+	require.NotContains(t, p.text(), "was started")
 }

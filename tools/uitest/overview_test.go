@@ -34,7 +34,7 @@ func TestTheOverviewReportsAnOutageAfterItIsOver(t *testing.T) {
 	p := c.open("/ui/")
 	c.Member("n2").Kill()
 	c.Member("n3").Kill()
-	p.says("No leader.", "had no leader", "n1 cannot reach it")
+	p.says("n1 cannot reach a quorum.", "had no leader", "n1 cannot reach it")
 	require.NotContains(t, eval[string](p, `document.querySelector('.members .down').innerText`), "refused")
 	p.until(`/^\d+ (s|min) ago/.test(` + lastSeen(3) + `)`)
 	p.shoot("outage")

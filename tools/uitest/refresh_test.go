@@ -107,6 +107,8 @@ func TestARefreshKeepsTheFocusAndTheSelection(t *testing.T) {
 	require.Equal(t, "Drain", eval[string](pools, `document.activeElement.textContent`))
 	c.do("DELETE", "/v1/pools/m?force=true", "")
 	pools.until(`document.body.innerText.includes('The pool m does not exist.') && !document.querySelector('.instance')`)
+	pools.run(`document.querySelector('nav [data-page=pools]').click()`)
+	pools.says("256 partitions")
 
 	leases := c.open("/ui/leases")
 	const row = `document.querySelector('[aria-label="Held locks"] tbody tr')`

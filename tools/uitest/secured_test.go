@@ -95,6 +95,9 @@ func TestOnASecuredClusterBehindHAProxy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
 	}
+	for name, scenario := range mainPaths {
+		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
+	}
 	c.awaitSamples()
 	c.Member("n3").Kill()
 	p := c.open("/ui/")
@@ -144,7 +147,7 @@ func TestATokenIsOfferedNothingUntilItsPermissionsAreKnown(t *testing.T) {
 	}
 	require.NoError(t, c.Start(t.Context(), "n1"))
 	overview, keys := limited.open("/ui/"), limited.open("/ui/keys")
-	overview.until(`document.querySelector('h1').textContent === 'No leader.' && document.querySelectorAll('.members select').length === 3`)
+	overview.until(`document.querySelector('h1').textContent === 'n1 cannot reach a quorum.' && document.querySelectorAll('.members select').length === 3`)
 	require.False(t, eval[bool](overview, `[...document.querySelectorAll('.members select')].some(s => s.checkVisibility())`))
 	serve(t, c.Cluster)
 	keys.says("read and write", "1 key")

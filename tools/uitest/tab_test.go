@@ -85,7 +85,7 @@ func (p *tab) press(label string) {
 func (p *tab) centerOf(element string) (x, y float64) {
 	p.t.Helper()
 	p.until(`!!` + element)
-	p.run(`document.getElementById('alarm').style.display = 'none'`) // it comes and goes on a loaded machine, and moves the page
+	p.run(`for (const bar of document.querySelectorAll('#alarm, #outdated')) bar.style.display = 'none'`) // they come and go on a loaded machine, and move the page
 	at := eval[[]float64](p, `(r => [r.x + r.width / 2, r.y + r.height / 2])(`+element+`.getBoundingClientRect())`)
 	return at[0], at[1]
 }
