@@ -13,6 +13,8 @@ const queuesPerPage = 100, lettersPerPage = 10, maxRows = 10000, retriesPerReque
 const bytesPerMS = 250;
 const states = { ready: 'Ready jobs', in_flight: 'Jobs in flight', delayed: 'Delayed jobs', blocked: 'Blocked jobs', dead: 'Dead letters' };
 
+const holdsGroup = 'A deleted job holds its group, and counts as in flight, until its worker ends the attempt or it times out.';
+
 const age = s => s < 60 ? 'under 1 min' : s < 7200 ? `${Math.floor(s / 60)} min` : `${num(Math.floor(s / 3600))} h`;
 
 const address = params => '/ui/queues?' + new URLSearchParams(params);
@@ -26,7 +28,7 @@ function summary(j) {
   const ends = { in_flight: 'times out', delayed: 'due', dead: 'deleted' }[j.state];
   const details = [j.group && `group ${visible(j.group)}`, j.unique && `unique key ${visible(j.unique)}`,
     j.remaining && `${ends} in ${age(parseDuration(j.remaining) / 1000)}`, j.run_at && `due at ${j.run_at}`];
-  return { id: j.id, state: j.state, attempts: j.attempts, payload: preview(j), error: j.error && preview({ value: j.error }), details: details.filter(Boolean) };
+  return { id: j.id, state: j.state, grouped: !!j.group, attempts: j.attempts, payload: preview(j), error: j.error && preview({ value: j.error }), details: details.filter(Boolean) };
 }
 
 // All queues with their counts. For the selected one, its settings, and its jobs in one state or with one ID.
@@ -57,12 +59,13 @@ export function open(main) {
     act(`The queue ${visible(queue)}`, paused ? 'paused' : 'resumed', async () => { await call(url(queue, paused ? '/pause' : '/resume'), { method: 'POST' }); }).then(refresh);
   }
 
-  function change(action, queue, { id, state }) {
+  function change(action, queue, { id, state, grouped }) {
     if (action === 'delete_job' && !confirm(`Delete job ${id} and its payload? This cannot be undone.`)) return;
     act(`Job ${id}`, action === 'delete_job' ? 'deleted' : state === 'dead' ? 'retried' : 'made ready', async () => {
       // Someone else may have retried or received the job since it was listed.
       const { succeeded } = await op({ op: 'txn', if: [stillIn(state, queue, id)], then: [{ op: action, queue, id }] });
       if (!succeeded) throw new NotDone(`It is no longer ${state === 'dead' ? 'a dead letter' : state.replace('_', ' ')}`);
+      if (grouped && state === 'in_flight') return holdsGroup;
     }).then(refresh);
   }
 
@@ -142,7 +145,7 @@ export function open(main) {
       !writable ? 'read-only' : h('div', { class: 'acts' },
         waits(j.state) && actionButton(j.state === 'dead' ? 'Retry' : 'Run now', { 'data-key': 'retry', 'aria-label': `${j.state === 'dead' ? 'Retry job' : 'Run now: job'} ${j.id}`, onclick: () => change('retry', queue, j) }),
         actionButton('Delete', { 'aria-label': `Delete job ${j.id}`, onclick: () => change('delete_job', queue, j) }))]);
-    text(lettersNote, more ? `Showing ${num(jobs.length)} of ${some(info[state], 'job')}.` : jobs.length ? ''
+    text(lettersNote, more ? `Showing ${num(jobs.length)} of ${some(info[state], 'job')}.` : !id && state === 'in_flight' && info.in_flight > jobs.length ? holdsGroup : jobs.length ? ''
       : id ? 'This queue has no such job. A job that has finished or was deleted is gone.' : `This queue has no ${states[state].toLowerCase()}.`);
     moreLetters.hidden = !more || jobList().limit === maxRows;
   }

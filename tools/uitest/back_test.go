@@ -17,7 +17,8 @@ func (p *tab) leaveAndReturn(link string, away func()) {
 	p.until(`document.body.dataset.page === 'keys' && !!document.querySelector('pre.content')`)
 	away()
 	p.run(`history.back()`)
-	p.until(`document.body.dataset.page !== 'keys' && scrollY === 300`)
+	// The browser scrolls on by a line that is added above.
+	p.until(`document.body.dataset.page !== 'keys' && scrollY >= 300 && scrollY < 340`)
 }
 
 func TestBackReturnsToTheLinesOfAWatch(t *testing.T) { backToAWatch(shared(t)) }

@@ -98,16 +98,16 @@ func TestANewKeyWithAnExistingNameSaysSo(t *testing.T) {
 	p.shoot("name-taken")
 }
 
-func TestAQueueExplainsABadRetentionAndCountsADeletedJob(t *testing.T) {
+func TestAQueueExplainsABadRetentionAndTheCountOfADeletedJob(t *testing.T) {
 	c := shared(t)
 	queue := c.unique("flight-")
-	c.do("POST", "/v1/queues/"+queue+"/jobs", `{"value":""}`)
+	c.do("POST", "/v1/queues/"+queue+"/jobs", `{"value":"","group":"g"}`)
 	c.do("POST", "/v1/queues/"+queue+"/receive", `{"visibility":"5m"}`)
 	p := c.open("/ui/queues?state=in_flight&queue=" + queue)
 	p.says("Jobs in flight: 1")
 	p.yes()
 	p.press("Delete")
-	p.says("Jobs in flight: 0", "has no jobs in flight")
+	p.until(`[...document.querySelectorAll('#outcome, .note')].filter(e => e.textContent.includes('counts as in flight')).length === 2`)
 	p.run(`const box = document.querySelector('[name=retention]'); box.value = 'soon'; box.form.requestSubmit()`)
 	p.says("was not set. Enter a duration with its unit")
 	require.Equal(t, 1, eval[int](p, `asked.length`))

@@ -94,7 +94,7 @@ func TestJobsByStateAndID(t *testing.T) {
 	require.NotContains(t, c.do("GET", path, ""), "paused")
 
 	submit("retention", "soon")
-	p.until(`/was not set.*dead/i.test(document.getElementById('outcome').textContent)`)
+	p.until(`/was not set.*duration/.test(document.getElementById('outcome').textContent)`)
 	submit("retention", "7d")
 	p.until(`document.querySelector('[name=retention]').value === '168h' && asked.at(-1).includes('after 7d')`)
 	submit("retention", "")
