@@ -47,7 +47,7 @@ func TestScreenshots(t *testing.T) {
 		c.do("PUT", fmt.Sprintf("/v1/kv/users/u%02d", i), `{"name":"Ann"}`)
 	}
 	shoot("cluster", "/ui/", `document.querySelectorAll('.members tbody tr').length === 3 && document.querySelector('.chart .line').getAttribute('d').length > 200`)
-	shoot("keys", "/ui/keys?key=settings/web", `document.querySelector('pre.content .name') && document.querySelectorAll('.history button').length === 2`)
+	shoot("keys", "/ui/keys?key=settings/web", `document.querySelector('pre.content .name') && document.querySelectorAll('.history button').length === 2 && document.querySelector('.bytes').textContent`)
 }
 
 // visit writes and reads sessions at a slowly varying rate until ctx is done.
