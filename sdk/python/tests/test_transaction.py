@@ -187,3 +187,12 @@ class TransactionTest(unittest.TestCase):
                 return client._api.process.turns.read_of(key)
 
         self.assertIsNone(asyncio.run(race()))
+
+    def test_cancel_job_reports_whether_there_was_a_job_with_the_id(self):
+        cancel = partial(self.client.cancel_job, self.name, id=self.client.enqueue(self.name, 1))
+        self.assertTrue(cancel())
+        self.assertFalse(cancel())
+
+    def test_the_error_of_an_addition_to_a_field_names_its_key(self):
+        with self.assertRaisesRegex(TrivetError, f'^key_not_found: key "{self.keys[0]}": '):
+            self.client.add(self.keys[0], field="/stock")

@@ -25,7 +25,7 @@ _CONFLICT = object()
 _FAILED_WRITE = re.compile(r"then\[(\d+)\](?:: |\.)(.*)", re.DOTALL)
 
 
-def _name_subject(error: TrivetError, writes: Sequence[Any]) -> None:
+def name_subject(error: TrivetError, writes: Sequence[Any]) -> None:
     """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
     failed = _FAILED_WRITE.match(error.problem.get("detail") or "")
     write = writes[int(failed[1])] if failed and int(failed[1]) < len(writes) else None
@@ -113,7 +113,7 @@ class Transaction:
             ):
                 return record.replay(stored)
             if not state.api.secret_keys:
-                _name_subject(error, then)
+                name_subject(error, then)
             raise
         return result if committed["succeeded"] else _CONFLICT
 

@@ -13,7 +13,7 @@ import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { list, matches, queryPage } from './pages.js';
 import { request } from './request.js';
 import { now, pause } from './time.js';
-import { transact } from './transaction.js';
+import { transact, withSubject } from './transaction.js';
 import { txOf } from './tx.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
@@ -212,9 +212,10 @@ export class Trivet {
     if (arguments.length === 2 && arguments[1] === undefined) throw new TypeError('the delta is undefined: to add 1, omit it');
     checkTypes({ delta });
     if ('field' in Object(options)) {
-      const shared = forWrite(options, ...addOptions);
-      /** @type {t.TxnResult} */
-      const { revision, results } = await this.#api.operate('POST', '/v1/txn', { ...shared, op: 'txn', body: { then: [addOperation(key, delta, options)] } });
+      const shared = forWrite(options, ...addOptions), then = [addOperation(key, delta, options)];
+      /** @type {Promise<t.TxnResult>} */
+      const committed = this.#api.operate('POST', '/v1/txn', { ...shared, op: 'txn', body: { then } });
+      const { revision, results } = await committed.catch((error) => { throw withSubject(error, then); });
       return { value: /** @type {never} */ (results[0]?.sums?.[0]), revision };
     }
     /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
@@ -362,7 +363,14 @@ export class Trivet {
    * @returns {Promise<boolean>}
    */
   async cancelJob(queue, job, options = {}) {
-    return Boolean((await this.txn({ then: [cancelOperation(queue, job)] }, options)).results[0]?.deleted);
+    const then = [cancelOperation(queue, job)];
+    try {
+      const { results } = await this.txn({ then }, options);
+      return 'id' in job || Boolean(results[0]?.deleted);
+    } catch (error) {
+      if ('id' in job && hasCode(error, 'not_found')) return false;
+      throw withSubject(error, then);
+    }
   }
 
   /**

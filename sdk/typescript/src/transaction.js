@@ -106,7 +106,7 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
  * has not written.
  * @type {(error: unknown, writes: Op[]) => unknown}
  */
-function withSubject(error, writes) {
+export function withSubject(error, writes) {
   if (!(error instanceof TrivetError)) return error;
   const [, position, rest] = /^then\[(\d+)\](?:: |\.)(.*)/s.exec(error.problem.detail ?? '') ?? [];
   const { key, queue } = /** @type {{key?: string, queue?: string}} */ (writes[Number(position)] ?? {});

@@ -131,3 +131,14 @@ test("two updates that conflict at each other's keys do not wait for each other"
   };
   assert.deepEqual(await Promise.all([update(a, b), update(b, a)]), [1, 1]);
 });
+
+test('cancelJob reports whether there was a job with the ID', async () => {
+  const queue = randomUUID();
+  const { id } = await trivet.enqueue(queue, 1);
+  assert.deepEqual([await trivet.cancelJob(queue, { id }), await trivet.cancelJob(queue, { id })], [true, false]);
+});
+
+test('the error of an addition to a field names its key', async () => {
+  const [, a] = newKeys();
+  await assert.rejects(trivet.add(a, 1, { field: '/stock' }), new RegExp(`key_not_found: key "${a}": `));
+});
