@@ -103,8 +103,12 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         asyncio.get_running_loop().set_debug(False)
         self.key = str(uuid.uuid4())
 
-    def proxy(self, on_batch: Callable[[dict[str, Any], Forward], Reply | None]) -> str:
-        """The function gets each batch, and returns the response, or None to drop the connection."""
+    def proxy(
+        self,
+        on_batch: Callable[[dict[str, Any], Forward], Reply | None],
+        on_other: Callable[[BaseHTTPRequestHandler, Forward], Reply] = lambda _, forward: forward(),
+    ) -> str:
+        """The functions get each request, and return the response, or None to drop the connection."""
         member = self.server.endpoint.removeprefix("http://")
 
         class Handler(BaseHTTPRequestHandler):
@@ -122,7 +126,8 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                         own = {name: value for name, value in response.getheaders() if name.startswith("Trivet")}
                         return response.status, own, response.read()
 
-                reply = on_batch(json.loads(sent), forward) if self.path.startswith("/v1/batch") else forward()
+                batched = self.path.startswith("/v1/batch")
+                reply = on_batch(json.loads(sent), forward) if batched else on_other(self, forward)
                 self.close_connection = not reply
                 if reply:
                     self.send_response_only(reply[0])
@@ -318,6 +323,37 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                 seen += [(job["json"], job["attempt"]) for job in rest["jobs"]]
                 self.assertEqual(sorted(seen) if "concurrency" in options else seen, [(i, 1) for i in range(30)])
                 self.assertIn(("txn", "receive"), kinds)
+
+    def test_a_worker_polls_for_its_next_job_if_the_cluster_has_no_room_for_the_result_of_a_receive(self) -> None:
+        def refuses() -> bool:
+            """The room returns in the end, so that a worker which waits for it fails this test without hanging."""
+            nonlocal refusals
+            refusals += 1
+            return refusals < 8
+
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            if batches:
+                return defer(batch, forward, lambda op: op["op"] == "receive" and refuses())
+            return 413, {}, b'{"code":"too_large","outcome":"not_applied"}'
+
+        def on_other(request: BaseHTTPRequestHandler, forward: Forward) -> Reply:
+            if "/receive" in request.path and "trivet-session" in request.headers and refuses():
+                return 429, {}, json.dumps(DEFERRAL["problem"]).encode()
+            return forward()
+
+        def handle(job: Any) -> None:
+            seen.append((job.value, job.attempt))
+            if len(seen) == 3:
+                stop.set()
+
+        for batches in (True, False):
+            queue, stop, seen, refusals = str(uuid.uuid4()), threading.Event(), [], 0
+            for i in range(3):
+                self.direct.enqueue(queue, i)
+            with Client(self.proxy(on_batch, on_other), token="", timeout=60) as client:
+                client.work(queue, handle, stop=stop, visibility=3600)
+            self.assertEqual(seen, [(0, 1), (1, 1), (2, 1)])
+            self.assertLess(refusals, 8, batches)
 
 
 class StallTest(unittest.TestCase):

@@ -96,6 +96,7 @@ class Api:
         """Posts writes, each given by its path, body and operation, in one batch. Returns the document or the error of each.
 
         It continues until their outcomes are known or `stop` is true, even if its task is canceled.
+        Only the first write waits for the end of an overload.
         """
         if self.closed:
             return [TrivetError(CLOSED.copy()) for _ in writes]
@@ -103,7 +104,7 @@ class Api:
         entries: list[Entry] = []
         for path, body, operation in writes:
             call = Call("POST", f"{path}?values=json", {"content-type": "application/json"}, encode(body), write=True, lasting=True)
-            call.stop = stop
+            call.stop, call.avoidable = stop, bool(entries)
             self.hooks.trace(call)
             entries.append(Entry(call, encode_operation(operation, None, call) or b"", Ticket(began, math.inf)))
         if all(entry.operation for entry in entries):

@@ -34,6 +34,7 @@ class Call:
     write: bool = False  # its outcome can be unknown
     urgent: bool = False  # it skips the queue, and always gets a rival when it stalls
     lasting: bool = False  # it may finish while the client closes
+    avoidable: bool = False  # it does not wait for the end of an overload, unless it may have been applied
     stream: bool = False  # it succeeds with the headers; the caller reads the rest, and closes the attempt
     continued_at: float = math.inf  # from then on it fails with `continued`, once a member seems to have accepted it
     commit_timeout: float = LONGEST_COMMIT  # sent with a call that is continued: without an error by then, it has been accepted

@@ -157,7 +157,9 @@ class Batch:
             shared_limit = (
                 problem["code"] == "too_large" and not entry.call.write
             )  # that on the size of a batch's reads
-            if is_transient(problem) or ends_session(problem) or shared_limit or problem["code"] == "unauthenticated":
+            avoided = problem["code"] == "overloaded" and entry.call.avoidable and not entry.doubts
+            transient = is_transient(problem) and not avoided
+            if transient or ends_session(problem) or shared_limit or problem["code"] == "unauthenticated":
                 return problem
             entry.problem = problem | {"outcome": outcome_of(problem, entry.call.write, True, entry.doubts > 0)}
         else:

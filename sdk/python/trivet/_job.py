@@ -88,7 +88,10 @@ class BaseJob(Generic[E]):
         return {"op": "ack", "queue": self._source.queue, "id": self.id, "receipt": self._receipt}
 
     async def _done_and_receive(self, wanted: object) -> tuple[TrivetError | None, list[dict[str, Any]]]:
-        """Acknowledges the job, and receives others in the same commit. Returns the error of the former, and the jobs of the latter."""
+        """Acknowledges the job, and receives others in the same commit. Returns the error of the former, and the jobs of the latter.
+
+        The cluster may have no room to cache the jobs. The receive then fails, and a poll takes over, which needs none.
+        """
         source, self._acknowledging = self._source, True
         receive = (f"{source.path}/receive", wanted, ("receive", {"queue": source.queue}))
         acknowledged, received = await source.api.together([("/v1/txn", {"then": [self._ack()]}, TXN), receive], source.gives_up())

@@ -79,6 +79,8 @@ class Transport:
                 assert result is not None
                 problem, retry = result, self._retries(attempt, result)
                 outcome.failed(problem)
+                if problem["code"] == "overloaded" and call.avoidable and not racing:
+                    retry &= outcome.decide(problem) == "unknown"
                 attempt.close(preferred=not retry)
                 if not retry:
                     router.served(attempt, tried)

@@ -160,9 +160,11 @@ export class Batch {
       const { problem } = result;
       if (!this.#entries.has(entry)) continue;
       if (problem?.outcome === 'not_applied') entry.doubts--;
+      const avoided = problem?.code === 'overloaded' && entry.doubts === 0 && call.avoidable?.();
       // A read that is too large for a batch goes on alone.
       if (
         problem &&
+        !avoided &&
         (isTransient(problem) || problem.code === 'unauthenticated' || (problem.code === 'too_large' && !call.write))
       ) {
         remaining ??= problem;

@@ -21,7 +21,7 @@ import { Bell, now, tick } from './time.js';
  * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
  * @property {number} [commitTimeout] The member's limit for applying it, which doubles while commits take longer. The path must have no query.
  * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
- * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload.
+ * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload, unless it is a write that may have been applied.
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
  * @property {string} [label] Its name for the hook `onCall`, instead of that of its route.
@@ -142,7 +142,7 @@ export class Transport {
           open.delete(attempt);
           const { problem } = attempt;
           doubt ||= problem?.outcome === 'unknown';
-          if (problem && this.#retries(call, attempt, problem)) {
+          if (problem && this.#retries(call, attempt, problem, doubt || open.size > 0)) {
             call.commitTimeout &&= problem.code === 'timeout' && now() - attempt.began >= call.commitTimeout ? Math.min(2 * call.commitTimeout, longestCommit) : usualCommit;
             const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
@@ -213,11 +213,11 @@ export class Transport {
     this.#current = this.#choose(attempts, open) ?? member;
   }
 
-  /** @type {(call: Call, attempt: Attempt, problem: Problem) => boolean} */
-  #retries(call, attempt, problem) {
+  /** @type {(call: Call, attempt: Attempt, problem: Problem, doubt: boolean) => boolean} */
+  #retries(call, attempt, problem, doubt) {
     const { code } = problem;
     if (code === 'unauthenticated') return this.config.token(true) !== attempt.token;
-    if (code === 'overloaded' && call.avoidable?.()) return false;
+    if (code === 'overloaded' && call.avoidable?.() && !(call.write && doubt)) return false;
     return isTransient(problem);
   }
 

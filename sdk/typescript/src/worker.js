@@ -159,6 +159,7 @@ export class Worker {
     /** @type {() => Promise<{jobs: Delivery[]}>} */
     const receive = async () => this.api.operate('POST', `${this.path}/receive`, {
       op: 'receive', subject: this.queue, together: true, query: { values: 'json' }, body: this.#wanted(1), timeout: Infinity, signal: this.#ending.signal,
+      avoidable: () => true, // the cluster may have no room to cache the jobs, which a poll does not need
     });
     const [, received] = await Promise.allSettled([acknowledged, receive()]);
     this.#polling = false;

@@ -22,9 +22,9 @@ const generator = (seed) => (bound) => (seed = (seed * 48_271) % 2_147_483_647) 
 
 /**
  * Returns a client behind a proxy. The function gets the document of each batch, and a function that forwards it or a
- * replacement. It returns the response, or nothing to drop the connection.
+ * replacement. It returns the response, or nothing to drop the connection. `onOther` gets the other requests.
  */
-async function proxied(t, onBatch, options) {
+async function proxied(t, onBatch, { onOther = (_, forward) => forward(), ...options } = {}) {
   const proxy = createServer(async (request, response) => {
     const { method, url } = request;
     const sent = await buffer(request);
@@ -33,7 +33,8 @@ async function proxied(t, onBatch, options) {
       const reply = await fetch(server.endpoint + url, { method, headers, body: body.length ? body : undefined });
       return { status: reply.status, headers: Object.fromEntries(reply.headers), body: await reply.text() };
     };
-    const reply = await (url.startsWith('/v1/batch') ? onBatch(JSON.parse(sent), forward) : forward()).catch(() => {});
+    const served = url.startsWith('/v1/batch') ? onBatch(JSON.parse(sent), forward) : onOther(request, forward);
+    const reply = await served.catch(() => {});
     if (reply) response.writeHead(reply.status ?? 200, reply.headers).end(reply.body);
     else response.destroy();
   }).listen(0, '127.0.0.1');
@@ -311,5 +312,30 @@ test('a worker receives with its acknowledgment, and no failure of that batch co
       jobs.map((i) => [i, 1, true]),
     );
     assert.ok(pairs > 0);
+  }
+});
+
+test('a worker polls for its next job if the cluster has no room for the result of a receive', async (t) => {
+  for (const batches of [true, false]) {
+    const queue = randomUUID();
+    for (const i of [0, 1, 2]) await direct.enqueue(queue, i);
+    const stop = new AbortController();
+    const seen = [];
+    let refusals = 0;
+    // The room returns in the end, so that a worker which waits for it fails this test without hanging.
+    const refuses = () => ++refusals < 8;
+    const onOther = async ({ url, headers }, forward) =>
+      url.includes('/receive') && headers['trivet-session'] && refuses()
+        ? { status: 429, body: JSON.stringify(deferral.problem) }
+        : forward();
+    const onBatch = async (batch, forward) =>
+      batches
+        ? defer(batch, forward, ({ op }) => op === 'receive' && refuses())
+        : { status: 413, body: '{"code":"too_large","outcome":"not_applied"}' };
+    const client = await proxied(t, onBatch, { onOther });
+    const handle = ({ value, attempt }) => seen.push([value, attempt]) === 3 && stop.abort();
+    await client.work(queue, handle, { signal: stop.signal, visibility: '1h', onError: assert.fail });
+    assert.deepEqual(seen.flat(), [0, 1, 1, 1, 2, 1]);
+    assert.ok(refusals > 0 && refusals < 8, `${refusals} refusals`);
   }
 });
