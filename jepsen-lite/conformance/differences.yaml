@@ -52,8 +52,9 @@ go-short-times:
 retries-until-the-timeout:
   clients: [typescript, python, python-async]
   reason: >-
-    Go gives up at once if a member's Retry-After exceeds the time that is left. The other clients retry by their own
-    backoff, so their last attempt can be in flight at the timeout, and its outcome is then unknown.
+    Go gives up at once if a member's Retry-After exceeds the time that is left. The other clients pause for half of
+    that time instead, so that a call with a short timeout survives a brief overload. Their last attempt can be in
+    flight at the timeout, and its outcome is then unknown.
 python-cancellation:
   clients: [python, python-async]
   reason: >-

@@ -68,10 +68,12 @@
     - {put: [$id, 1]}
     - proxy:
         - {match: $id, do: respond, status: 429, headers: {Retry-After: "30"}, body: {code: overloaded, status: 429, retryable: true, outcome: not_applied}}
+      as: refusal
     - put: [$id, 2]
       with: {timeout: 3}
       fails: overloaded
       differs: {retries-until-the-timeout: {fails: {code: unavailable, outcome: !match ., message: !match overloaded}}}
+    - {refusal.count: [], returns: !between [1, 7]} # a client that ignores Retry-After makes about eleven attempts
 
 - rule: a call whose time is up is not sent
   steps:

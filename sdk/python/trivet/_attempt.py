@@ -3,6 +3,7 @@
 import contextlib
 import json
 import math
+import re
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from time import monotonic
@@ -62,6 +63,7 @@ class Attempt:
     received = math.inf  # from when a running member is known to have it; only set for a call that is continued
     reached = False  # whether it has opened a connection, which shows that the address is current
     wanted = True  # if not, it only finishes connecting, or reading its response
+    retry_after = 0  # the seconds for which a 429 asks the client to pause
     _reusable = False
 
     def __init__(
@@ -114,6 +116,8 @@ class Attempt:
         response = yield from self._exchange(connection, self.call, body)
         served = (response.status < 300 or response.status == 304) and not _is_foreign_page(self.call, response)
         result = response if served else _problem(response)
+        if response.status == 429 and re.fullmatch(rb"\d{1,5}", seconds := response.headers.get(b"retry-after", b"")):
+            self.retry_after = int(seconds)
         if response.status == 426 and self.endpoint.schemeless and not connection.secure:
             self._reusable = False
             self.endpoint.use_https()

@@ -91,6 +91,10 @@ class Transport:
                 failures += 1
                 rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
                 not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
+                if attempt.retry_after and failures % len(router.endpoints) == 0:
+                    # Most overloads are shorter than the second that members ask for, so half of the time is kept.
+                    asked = min(attempt.retry_after * random.uniform(1, 1.5), (deadline - monotonic()) / 2)
+                    not_before = max(not_before, monotonic() + asked)
                 last = problem
             outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf for a in racing))  # a parent goes on sending
             raise TrivetError({**problem, "outcome": outcome.decide(problem)})

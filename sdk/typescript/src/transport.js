@@ -58,6 +58,17 @@ export function outcomeOf(last, write, identified, doubt) {
 /** @type {(last?: Problem) => Problem} */
 export const timedOut = (last) => ({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
 
+/**
+ * Returns when to retry by the `Retry-After` of a 429, or 0. The pause takes at most half of the time that is left,
+ * because most overloads are shorter than the second that members ask for.
+ * @type {(attempt: Attempt, deadline: number) => number}
+ */
+function requestedRetry({ response }, deadline) {
+  const seconds = response?.statusCode === 429 ? response.headers['retry-after'] : undefined;
+  if (!seconds || !/^\d{1,5}$/.test(seconds)) return 0;
+  return now() + Math.min(Number(seconds) * 1000 * (1 + Math.random() / 2), (deadline - now()) / 2);
+}
+
 /** Sends calls to one near member, and moves to another when that fails, stalls or is not ready. */
 export class Transport {
   closed = false;
@@ -146,6 +157,7 @@ export class Transport {
             call.commitTimeout &&= problem.code === 'timeout' && now() - attempt.began >= call.commitTimeout ? Math.min(2 * call.commitTimeout, longestCommit) : usualCommit;
             const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
+            if (failures % this.#members.length === 0) notBefore = Math.max(notBefore, requestedRetry(attempt, deadline));
             continue;
           }
           this.#served(attempt, attempts, wait);
