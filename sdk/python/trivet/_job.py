@@ -115,14 +115,14 @@ class BaseJob(Generic[E]):
         path, body = f"{self._path}/extend", {"receipt": self._receipt}
         await self._source.api.send("POST", path, None, body, repeatable=True, timeout=timeout, urgent=True, stop=self._finished.is_set)
 
-    async def _release(self, **how: object) -> None:
+    async def _release(self, *, cleanup: bool = False, **how: object) -> None:
         if self._source.inherited:
             return
         ending, body = self._source.ending, present(receipt=self._receipt, **how)
         timeout, stop = EXIT_TIME if ending.is_set() else math.inf, self._source.gives_up()
         try:
             operation = ("nack", {"queue": self._source.queue, "id": self.id})
-            await self._source.api.json("POST", f"{self._path}/nack", None, body, operation=operation, timeout=timeout, stop=stop)
+            await self._source.api.json("POST", f"{self._path}/nack", None, body, operation=operation, timeout=timeout, stop=stop, cleanup=cleanup)
         except TrivetError as error:
             if error.code != "job_lost":
                 log.warning("queue %s: job %s was not released, and waits for its visibility timeout: %s", self._source.queue, self.id, error)

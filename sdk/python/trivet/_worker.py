@@ -161,12 +161,19 @@ class Worker:
         """Unless another receive is in flight, the same commit receives the next jobs, which start once the acknowledgment has ended."""
         with self._turn_to_receive(job) as wanted:
             if wanted and not self._stopping():
-                since = monotonic()
-                error, received = await job._done_and_receive(wanted)
-                with self._mutex:
-                    self._slots.discard(job)
-                for raw in received:
-                    self._start(self.job_type(self._source, raw), since)
+                since, pending = monotonic(), self.api.process.pending
+                try:
+                    pending.add(job)
+                    error, received = await job._done_and_receive(wanted)
+                    with self._mutex:
+                        self._slots.discard(job)
+                    for following in (self.job_type(self._source, raw) for raw in received):
+                        if self.api.closed:  # it could not be acknowledged
+                            await following._release(refund=True, cleanup=True)
+                        else:
+                            self._start(following, since)
+                finally:
+                    pending.discard(job)
                 if error:
                     raise error
                 return

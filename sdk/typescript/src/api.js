@@ -162,6 +162,10 @@ export class Api {
     cleanup.then(this.#settled, this.#settled);
   }
 
+  get closing() {
+    return this.#closing !== undefined;
+  }
+
   close() {
     return this.#closing ??= this.#close();
   }

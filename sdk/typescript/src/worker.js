@@ -161,19 +161,26 @@ export class Worker {
       op: 'receive', subject: this.queue, together: true, query: { values: 'json' }, body: this.#wanted(1), timeout: Infinity, signal: this.#ending.signal,
       avoidable: () => true, // the cluster may have no room to cache the jobs, which a poll does not need
     });
-    const [, received] = await Promise.allSettled([acknowledged, receive()]);
+    const received = Promise.allSettled([acknowledged, receive()]).then(async ([, result]) => {
+      const jobs = result.status === 'fulfilled' ? result.value.jobs : []; // the next poll reports an error, if it lasts
+      if (!this.api.closing) return jobs;
+      // A closed client could not acknowledge them.
+      await Promise.allSettled(jobs.map((next) => this.#release(next, { refund: true }, true)));
+      return [];
+    });
+    this.api.finish(received);
+    const jobs = await received;
     this.#polling = false;
     this.#slots.delete(delivery);
-    // The next poll reports an error, if it lasts.
-    if (received.status === 'fulfilled') for (const next of received.value.jobs) this.#start(next, since);
+    for (const next of jobs) this.#start(next, since);
     this.#bell.ring();
     return acknowledged;
   }
 
-  /** @type {(delivery: Delivery, how: object) => Promise<unknown>} */
-  async #release({ id, receipt }, how) {
+  /** @type {(delivery: Delivery, how: object, urgent?: boolean) => Promise<unknown>} */
+  async #release({ id, receipt }, how, urgent) {
     const signal = this.#ending.signal.aborted ? undefined : this.#ending.signal;
-    return this.api.operate('POST', `${this.path}/jobs/${segment(id)}/nack`, { op: 'nack', subject: this.queue, id, body: { receipt, ...how }, signal, timeout: signal ? Infinity : exitTime });
+    return this.api.operate('POST', `${this.path}/jobs/${segment(id)}/nack`, { op: 'nack', subject: this.queue, id, body: { receipt, ...how }, urgent, signal, timeout: signal ? Infinity : exitTime });
   }
 
   /** @type {(delivery: Delivery, since: number) => void} */
