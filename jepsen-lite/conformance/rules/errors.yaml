@@ -59,7 +59,7 @@
 
 - rule: the timeout of the client applies to a call without one
   steps:
-    - {open: [], with: {timeout: 0.3}, as: hasty}
+    - {open: [], with: {timeout: 3}, as: hasty}
     - {proxy: [{do: hold}]}
     - {all: [{hasty.get: [$id]}, {hasty.put: [$id, 1]}], fails: unavailable, differs: {go-context: {fails: timeout}}}
 
