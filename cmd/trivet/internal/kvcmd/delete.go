@@ -42,6 +42,7 @@ fails. A prefix that matches no keys is not an error.`,
 	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "delete all keys with this prefix (repeatable)")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "delete only if this is still the key's mod_revision")
 	cmd.Flags().BoolVar(&nonAtomic, "non-atomic", false, "with --prefix: delete any number of keys, in batches")
+	cli.KeepWhitespace(cmd, "prefix")
 	cli.NotFromEnv(cmd, "non-atomic")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "if-revision")
 	guard := connect.AddGuardFlag(cmd)
