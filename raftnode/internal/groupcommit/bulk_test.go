@@ -103,6 +103,40 @@ func TestASmallWriteWaitsForFewBatchesBehindABacklogOfAnySize(t *testing.T) {
 	}
 }
 
+// Small writes that once had to wait would otherwise keep all later ones from overtaking.
+func TestMoreSmallWritesThanFitInABatchStillOvertakeABacklog(t *testing.T) {
+	for _, burst := range []int{maxBatchCommands / 2, 3 * maxBatchCommands} {
+		d := newFakeQueue()
+		d.Queue.InFlight, d.MaxBytes = MaxInFlight, 1<<30
+		d.lead(3)
+		submit := func(n, size int) (last *Proposal) {
+			for range n {
+				var problem *trivetpb.Problem
+				last, problem = d.submit(commandsOf(1, size), false)
+				require.Nil(t, problem)
+			}
+			return last
+		}
+		completed := 0
+		completeOne := func() {
+			d.dispatchAll()
+			var e trivetpb.Entry
+			require.NoError(t, e.UnmarshalVT(d.entries[completed].Data))
+			d.commit(t, completed, uint64(10+completed), len(e.Commands))
+			completed++
+		}
+		large := submit(64, 100_000)
+		d.dispatchAll()
+		for small := submit(burst, 10); small.open > 0; completeOne() {
+			require.LessOrEqual(t, completed, 2*(MaxInFlight+1+burst/maxBatchCommands), "%d small writes", burst)
+		}
+		for ; large.open > 0; completeOne() {
+			require.Less(t, completed, 100, "small writes starve the large ones")
+			submit(burst, 10)
+		}
+	}
+}
+
 // The state machine refuses a command whose seq is too far ahead of its session's ack.
 func TestPendingForwardKeepsUnackedSessionSequenceNumbersWithinTheLimit(t *testing.T) {
 	const maxOpenSeqs = 65_536 // the store's maxOpenSeqs

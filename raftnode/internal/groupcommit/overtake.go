@@ -6,7 +6,7 @@ import (
 )
 
 // The ordinary queue can hold a backlog of proposals that are each too small for the bulkQueue. Every second batch then
-// has only the smallest proposals, and the others follow the order of arrival. So a write waits only for the queued
+// begins with the smallest proposals, and the others follow the order of arrival. So a write waits only for the queued
 // writes that are less than twice its size, wherever the bulkQueue begins, and none starves.
 
 // backlogBytes is the charged size of the ordinary queue from which small proposals overtake the others.
@@ -32,18 +32,31 @@ func (q *Queue) overtake() (limit int) {
 		return maxBatchCommands
 	}
 	// The classes overtake as far as they fit in a batch that is still small.
-	tooLarge := 0
-	for sum := ofClass[0]; sum < bulkBytes; sum += ofClass[tooLarge] {
-		tooLarge++
+	tooLarge, fitting := 0, int64(0)
+	for ; fitting+ofClass[tooLarge] < bulkBytes; tooLarge++ {
+		fitting += ofClass[tooLarge]
 	}
-	var first []segment
+	// Unless the next class is the largest, its oldest proposals fill up the batch. Otherwise, a burst of small writes
+	// would keep itself and all later ones behind the backlog.
+	var room int64
+	if fitting+ofClass[tooLarge] < total {
+		room = maxBatchBytes - fitting
+	}
+	var first, filling []segment
 	q.queue = slices.DeleteFunc(q.queue, func(s segment) bool {
-		if sizeClass(s) < tooLarge {
+		class := sizeClass(s)
+		if class < tooLarge {
 			first, limit = append(first, s), limit+s.to-s.from
+		} else if class == tooLarge {
+			if room -= s.p.size; room >= 0 {
+				filling = append(filling, s)
+				return true
+			}
 		}
-		return sizeClass(s) < tooLarge
+		return class < tooLarge
 	})
-	if q.queue, q.overtook = slices.Insert(q.queue, 0, first...), limit > 0; !q.overtook {
+	first = append(first, filling...)
+	if q.queue, q.overtook = slices.Insert(q.queue, 0, first...), len(first) > 0; limit == 0 || len(filling) > 0 {
 		return maxBatchCommands
 	}
 	return limit
