@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
@@ -105,6 +106,8 @@ func (b *batchRun) reserveReads(c *call, partBytes int) {
 	if b.view == nil {
 		return
 	}
+	// This is the last wait. A read must not time out because others have waited for a commit, an expiry or memory.
+	defer func() { c.asLong().excused += time.Since(b.freshAt) }()
 	var large []int
 	var largest int64
 	for _, q := range b.queries {
@@ -150,6 +153,8 @@ type batchRun struct {
 	// an open view forces writes to copy what they change.
 	view  *store.View
 	store *store.Store
+	// freshAt is when the store became fresh enough for the reads.
+	freshAt time.Time
 	// writeBytes is the memory for the results of the writes, which are all in memory together.
 	writeBytes int64
 	// readBytes is the size of the results of the reads so far.
@@ -375,6 +380,7 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 // one. It must not touch the results of the writes, because propose sets them at the same time.
 func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	p := c.awaitRead(freshness)
+	b.freshAt = time.Now()
 	c.srv.activity.countBatch(len(b.reads), p)
 	b.store = c.srv.node.Store()
 	if p == nil && c.srv.gate.MayBeOverdue(c.proof) {

@@ -87,8 +87,8 @@ type longCall struct {
 	// cpu measures its CPU time, and steps counts the calls of step.
 	cpu   cpushare.Meter
 	steps int
-	// sending is how long the chunks of the response have taken to send.
-	sending time.Duration
+	// excused is the time that outOfTime does not count.
+	excused time.Duration
 	// work describes its operations, if they were slow.
 	work workSummary
 }
@@ -115,13 +115,13 @@ func (c *call) begin() context.Context {
 }
 
 // outOfTime reports whether the client has left, or the request's timeout has passed. Sending the response does not
-// count, because it has its own limit.
+// count, because it has its own limit. Neither do the waits of single operations in a batch (see reserveReads).
 func (c *call) outOfTime() bool {
 	if c.begin().Err() == nil {
 		return false
 	}
 	deadline, _ := c.deadline.Deadline()
-	return c.r.Context().Err() != nil || time.Since(deadline) >= c.asLong().sending
+	return c.r.Context().Err() != nil || time.Since(deadline) >= c.asLong().excused
 }
 
 // untilIsolated returns the context for a long wait. It is canceled once the member has been isolated from the

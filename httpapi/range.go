@@ -48,10 +48,13 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		}
 		doc := c.newDocument(media.JSON)
 		scanned := 0
-		doc.Page(v, &rq, func() {
+		doc.Page(v, &rq, func() bool {
 			if scanned++; scanned%keysPerStep == 0 {
-				c.step()
+				if c.step(); c.r.Context().Err() != nil {
+					doc.err = &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the client left during the scan"}
+				}
 			}
+			return doc.err == nil
 		})
 		doc.end()
 	}

@@ -122,7 +122,7 @@ type document struct {
 	status     int
 	chunkBytes int
 	memory     responseMemory
-	// err is the first write error, or the problem of a failed memory reservation. All later output is skipped.
+	// err is the first write error, or the problem of a failed memory reservation or an abandoned scan. All later output is skipped.
 	err error
 }
 
@@ -185,7 +185,7 @@ func (d *document) flush() {
 	chunks, began := max(1, len(d.Buf.B)/encode.SpillBytes), time.Now()
 	d.c.setWriteDeadline(began.Add(time.Duration(chunks) * d.c.srv.cfg.WriteTimeout))
 	d.err = d.c.writeAtOnce(d.Buf.B)
-	d.c.asLong().sending += time.Since(began)
+	d.c.asLong().excused += time.Since(began)
 	d.Buf.B = d.Buf.B[:0]
 }
 

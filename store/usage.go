@@ -20,15 +20,14 @@ func (u *KeyUsage) Add(it Item) {
 	u.Bytes += uint64(len(it.Key)+len(it.Value)) + itemOverheadBytes
 }
 
-// Usage scans a range, and calls counted after each key.
-func (v *View) Usage(r *trivetpb.KeyRange, counted func()) (u KeyUsage) {
+// Usage scans a range, and calls counted after each key. It stops early if that returns false.
+func (v *View) Usage(r *trivetpb.KeyRange, counted func() bool) (u KeyUsage) {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	v.scanAhead(r, func(c *keyindex.Chain, found *keyindex.Version) bool {
 		u.Keys++
 		u.Bytes += itemBytes(c.Key(), found)
-		counted()
-		return true
+		return counted()
 	})
 	return u
 }

@@ -9,8 +9,9 @@ import (
 	"trivet/store"
 )
 
-// Page writes one page of a range in JSON. It calls counted after each key that it scans for the usage.
-func (w *Writer) Page(v *store.View, rq *request.Range, counted func()) {
+// Page writes one page of a range in JSON. It calls counted after each key that it scans for the usage. That
+// returns false once the output has failed, which ends the scan.
+func (w *Writer) Page(v *store.View, rq *request.Range, counted func() bool) {
 	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, v.Revision())
 	w.Buf.B = append(w.Buf.B, `,"items":[`...)
 	var prefixes []string
@@ -28,8 +29,7 @@ func (w *Writer) Page(v *store.View, rq *request.Range, counted func()) {
 				return true
 			}
 			if direct.Add(it); rq.CountOnly {
-				counted()
-				return true
+				return counted()
 			}
 			if items++; items > 1 {
 				w.Buf.B = append(w.Buf.B, ',')

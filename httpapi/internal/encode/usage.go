@@ -6,7 +6,7 @@ import (
 )
 
 // appendUsage appends the fields of a page that ?usage=true adds. direct is the usage of the page's items.
-func (w *Writer) appendUsage(v *store.View, prefixes []string, direct store.KeyUsage, counted func()) {
+func (w *Writer) appendUsage(v *store.View, prefixes []string, direct store.KeyUsage, counted func() bool) {
 	w.Buf.B = append(w.Buf.B, `,"usage":`...)
 	w.appendArray(len(prefixes), func(b []byte, i int) []byte {
 		b = append(strictjson.AppendBytes(append(b, '{'), "prefix", prefixes[i]), ',')
