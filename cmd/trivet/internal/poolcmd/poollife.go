@@ -84,8 +84,12 @@ func (l *poolLife) live(running context.Context) error {
 		}
 		hangs := l.awaitHang(joining)
 		select {
-		case <-hangs:
-			l.run.say("the command has failed its health checks for %v: removed from the pool until it recovers", l.run.hung)
+		case err := <-hangs:
+			failure := "not responded"
+			if status, responded := errors.AsType[statusError](err); responded {
+				failure = "failed " + status.Error()
+			}
+			l.run.say("the command has %s for %v: removed from the pool until it recovers", failure, l.run.hung)
 			hung, drained = true, m.Drained()
 			l.run.leave(m)
 			continue
@@ -236,10 +240,10 @@ func (l *poolLife) awaitHealthy(ctx context.Context) error {
 	return nil
 }
 
-// awaitHang returns a channel that is closed once the command has failed its health checks for --hung. A busy
-// command has not failed. Checking stops when ctx is done, and is disabled if --hung is 0.
-func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
-	hangs := make(chan struct{})
+// awaitHang returns a channel that receives the last error once the command has failed its health checks for --hung.
+// A busy command has not failed. Checking stops when ctx is done, and is disabled if --hung is 0.
+func (l *poolLife) awaitHang(ctx context.Context) <-chan error {
+	hangs := make(chan error, 1)
 	if l.run.hung == 0 {
 		return hangs
 	}
@@ -256,7 +260,7 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 			if err == nil || errors.Is(err, errBusy) {
 				last = time.Now()
 			} else if time.Since(last) >= l.run.hung {
-				close(hangs)
+				hangs <- err
 				return
 			}
 		}
