@@ -53,7 +53,11 @@ func TestRules(t *testing.T) {
 				if r.differs(rule.Differs) {
 					t.Skip(differences[rule.Differs].Reason)
 				}
-				if t.Parallel(); rule.Member != nil {
+				// A held request occupies its slot for only two seconds, so the rules that fill the slots must not wait for a CPU.
+				if filepath.Base(rule.file) != "batching.yaml" {
+					t.Parallel()
+				}
+				if rule.Member != nil {
 					r.member = startCluster(t, 1, rule.Member...).URLs()[0]
 				}
 				r.execute()
