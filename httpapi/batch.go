@@ -177,8 +177,12 @@ type batchCommand struct {
 // gets its problem as its result, and the others continue. A read-only txn with a guard counts as a
 // write, because guards are checked when an entry is applied.
 func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Problem) {
+	resultBytes, p := request.ResultBytes(c.r.Header)
+	if p != nil {
+		return nil, p
+	}
 	b := batchRuns.Get().(*batchRun)
-	b.ops, b.resultBytes = req.Ops, request.ResultBytes(c.r.Header)
+	b.ops, b.resultBytes = req.Ops, resultBytes
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
 	if c.id.Key != "" {

@@ -146,11 +146,14 @@ func PartBytes(h http.Header) int {
 // The results of a batch arrive together, so a client sends it to keep one large read from delaying the others.
 const ResultHeader = "Trivet-Result-Bytes"
 
-// ResultBytes returns the value of ResultHeader, or math.MaxInt32 if it is larger, missing or invalid.
-func ResultBytes(h http.Header) int {
-	n, ok := ParseDigits(h.Get(ResultHeader))
-	if !ok {
-		return math.MaxInt32
+// ResultBytes returns the value of ResultHeader, or math.MaxInt32 if it is larger or missing.
+func ResultBytes(h http.Header) (int, *trivetpb.Problem) {
+	if len(h[ResultHeader]) == 0 {
+		return math.MaxInt32, nil
 	}
-	return int(min(n, math.MaxInt32))
+	n, ok := ParseDigits(h[ResultHeader][0])
+	if !ok {
+		return 0, Invalid("%s must be a number of bytes", ResultHeader)
+	}
+	return int(min(n, math.MaxInt32)), nil
 }
