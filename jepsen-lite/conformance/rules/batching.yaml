@@ -26,6 +26,22 @@
     - {shared.count: [], returns: !above 0, until: true}
     - {expired.count: [], returns: 0}
 
+- rule: listings that wait share a request, and each continues to its end
+  steps:
+    - {fill: [$id/many/, 1100]}
+    - {put: [$id/large/1, !repeat [x, 500000]]}
+    - *fill-the-slots
+    - {proxy: [{match: POST /v1/batch.*$id/many/, do: count}], as: shared}
+    - {list: [$id/many/], background: many}
+    - {list: [$id/large/], background: large}
+    - {list: [$id/none/], background: none}
+    - *expire-in-the-queue
+    - {held.end: []}
+    - {many.wait: [], returns: !filled [0, 1099]}
+    - {large.wait: [], returns: [{value: !repeat [x, 500000]}]}
+    - {none.wait: [], returns: []}
+    - {shared.count: [], returns: !above 0}
+
 - rule: a large read does not delay a small one that has waited with it
   steps:
     - {put: [$id/large, !repeat [x, 500000]]}

@@ -160,7 +160,7 @@ class Api:
         async def in_turn() -> Response | dict[str, Any]:
             if lasting:
                 process.pending.add(ticket)
-            batcher = operation and self._batcher(process, "writes" if write else "queries" if operation[0] == "query" else "reads")
+            batcher = operation and self._batcher(process, "writes" if write else "queries" if operation[0] in ("query", "range") else "reads")
             encoded = operation and batcher and batcher.gathers(gate) and encode_operation(operation, query, call)
             if batcher and encoded and (result := await batcher.submit(Entry(call, encoded, ticket), gate)):
                 return result

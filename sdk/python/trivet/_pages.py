@@ -54,9 +54,13 @@ def of_prefix(
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size, "revision": revision}
         check = {"check": client._checking or None}
-        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **await client._begin_page(timeout)))
+        options = await client._begin_page(timeout)
+        # A plain first page is also a range, which can share a batch. Its result has `more` instead of `next`.
+        if prefix and after is None and revision is None and not (reverse or client._checking):
+            options = {**options, "operation": ("range", {})}
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **options))
         items = [item_of(raw) for raw in page["items"]]
-        return items, items[-1].key if page.get("next") else None
+        return items, items[-1].key if page.get("next") or page.get("more") else None
 
     return Pages(fetch, after, limit)
 

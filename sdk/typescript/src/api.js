@@ -5,7 +5,7 @@
 /**
  * @typedef {object} Operation What a request is as an operation of a batch. Its other fields are those of the request.
  * @property {boolean} [together] Another call follows in the same turn of the event loop, or has preceded it.
- * @property {'get' | 'put' | 'patch' | 'delete' | 'add' | 'txn' | 'enqueue' | 'nack' | 'receive' | 'query'} [op]
+ * @property {'get' | 'put' | 'patch' | 'delete' | 'add' | 'txn' | 'enqueue' | 'nack' | 'receive' | 'query' | 'range'} [op]
  * @property {string} [subject] The key, queue or index in the path.
  * @property {string} [id] The job in the path.
  * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
@@ -52,7 +52,7 @@ export class Api {
     this.transport = new Transport(config);
     this.#sessions = new Sessions(this.transport);
     const { reads, writes } = this.#gates;
-    // A query can take much longer than a get.
+    // A query or a range can take much longer than a get.
     this.#batchers = { reads: this.#batcher(reads), queries: this.#batcher(reads), writes: this.#batcher(writes, this.#sessions) };
   }
 
@@ -103,7 +103,7 @@ export class Api {
    */
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
-    const batcher = write ? this.#batchers.writes : options.op === 'query' ? this.#batchers.queries : this.#batchers.reads;
+    const batcher = write ? this.#batchers.writes : options.op === 'query' || options.op === 'range' ? this.#batchers.queries : this.#batchers.reads;
     return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, options.together || batcher.gathers() ? operationOf(call, options) : undefined, began), write));
   }
 

@@ -41,11 +41,16 @@ export async function* list(api, prefix, options, onCheck) {
       limit: Math.min(limit, pageSize),
       check: onCheck && true,
     };
-    /** @type {{items: t.RawItem[], next?: string, check: string}} */
-    const { items, next, check } = await api.json('GET', '/v1/kv', { ...shared, query });
+    // A plain first page is also a range, which can share a batch. Its result has `more` instead of `next`.
+    /** @type {boolean} */
+    const plain = prefix !== '' && (after ?? after64 ?? query.revision ?? query.reverse ?? query.check) === undefined;
+    /** @type {{items: t.RawItem[], next?: string, more?: boolean, check: string}} */
+    const { items, next, more, check } = await (plain
+      ? api.operate('GET', '/v1/kv', { ...shared, query, op: 'range' })
+      : api.json('GET', '/v1/kv', { ...shared, query }));
     onCheck?.(check);
     for (const raw of items) yield itemOf(raw);
-    if (!next) return;
+    if (!next && !more) return;
     [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
   }
 }
