@@ -48,10 +48,7 @@ func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, wa
 		c.numbers[spell(name)] = &numberParser{mark: o.DecimalMark, pointIsDecimal: pointIsDecimal}
 	}
 	for _, name := range o.Omit {
-		if name != EvictableColumn { // the file may lack it
-			name = spell(name)
-		}
-		c.omit[name] = true
+		c.omit[spell(name)] = true
 	}
 	if c.ttlColumn = o.TTLColumn; o.TTLColumn != "" && o.TTLColumn != TTLColumn {
 		c.ttlColumn = spell(o.TTLColumn)
@@ -261,10 +258,10 @@ func (c *converter) keyText(members []jsonobj.Member, name string) (string, erro
 	}
 	text := jsonobj.Unquote(value)
 	switch _, typed := c.types[name]; {
-	case typed:
+	case typed, name == KeyColumn && c.isJSON:
 	case strings.Contains(text, "E+") && roundedID.MatchString(text):
 		return "", columnError(name, value, errRounded)
-	case strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // data frames write integer IDs like this after converting them to floats
+	case name != KeyColumn && strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // data frames write integer IDs like this after converting them to floats
 		return "", columnError(name, value, errors.New("give the column the type integer to drop .0 from the key, or text to keep it"))
 	}
 	return text, nil

@@ -117,7 +117,7 @@ type trial struct {
 }
 
 func tryDialect(head []byte, format Dialect) (t trial) {
-	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: format, separator: '\t', null: copyNull, detected: true}
+	r := recordReader{in: bufio.NewReaderSize(bytes.NewReader(head), len(head)), dialect: format, separator: '\t', null: copyNull, detected: true}
 	for width, allQuoted := 0, false; ; {
 		rec, err := r.next()
 		if err != nil {

@@ -122,7 +122,7 @@ func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*tabl
 	}
 	// Spreadsheets avoid the comma as a separator in locales where it is the decimal mark. In a CSV file with
 	// another separator, a point may therefore group digits.
-	c := newConverter(o, l.separator == ',' || l.dialect == Copy, func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
+	c := newConverter(o, l.separator == ',' || l.dialect == Copy, l.spell, warn)
 	return &table{
 		layout: l, converter: c, guessed: o.Dialect == Detected && l.separator == '\t', firstNull: map[string]string{},
 		mayBeEscaped: o.Dialect == Detected && l.dialect == CSV && (o.Null == copyNull || nullField.Match(head)),

@@ -250,3 +250,25 @@ func TestPgDumpEndMarkerCausesAHintToUseCopyFormat(t *testing.T) {
 	require.Regexp(t, `2 bad: .*use --format copy`, read("1\tmug\n\\.\n\n\n", Options{Columns: []string{"id", "s"}}))
 	require.Regexp(t, `error: line 2: .*use --format copy`, read("1\n\\.\n\n\n", Options{Columns: []string{"id"}}))
 }
+
+// An export has most of its own columns only if some key needs them.
+func TestOptionsMayNameColumnsThatAnExportLacks(t *testing.T) {
+	for _, o := range []Options{{ExpiryColumn: ExpiresColumn}, {TTLColumn: ExpiresColumn}, {Omit: []string{TTLColumn, ExpiresColumn, ValueColumn}}} {
+		assertLines(t, "id\n1\n", o, `2 u/1 {"id":"1"}`)
+		assertLines(t, `{"id":"1"}`, o, `1 u/1 {"id":"1"}`)
+	}
+}
+
+func TestAnExportedKeyMayLookLikeANumber(t *testing.T) {
+	o := Options{Key: mustTemplate("{" + KeyColumn + "}")}
+	assertLines(t, `{"trivet_key":"2.0"}`+"\n"+`{"trivet_key":"1E+5"}`, o, "1 2.0 {}", "2 1E+5 {}")
+	assertLines(t, "trivet_key\n\"2.0\"\n1E+15\n", o, "2 2.0 {}", "3 bad: ") // a spreadsheet has rounded the second
+}
+
+func TestMySQLTextMayHaveACarriageReturnLateInItsFirstRow(t *testing.T) {
+	for _, length := range []int{10, 5000, 100_000} {
+		text := strings.Repeat("x", length)
+		got := read("1\t"+text+"\r\\\ny\tz\n", Options{Dialect: Copy, Columns: []string{"id", "a", "b"}})
+		require.Equal(t, `1 u/1 {"id":"1","a":"TEXT\u000d\ny","b":"z"}`+"\n", strings.Replace(got, text, "TEXT", 1), length)
+	}
+}

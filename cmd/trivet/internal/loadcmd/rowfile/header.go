@@ -92,7 +92,7 @@ func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, 
 // returns the widest row, for error messages.
 func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, widest layout) {
 	start := assumed.line
-	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: assumed.dialect, separator: assumed.separator}
+	r := recordReader{in: bufio.NewReaderSize(bytes.NewReader(head), len(head)), dialect: assumed.dialect, separator: assumed.separator}
 	for rows := 0; rows <= maxTitleRows; {
 		rec, err := r.next()
 		if err != nil {
@@ -154,6 +154,14 @@ func (l layout) describe() string {
 		text += ", and with apostrophes that mark text"
 	}
 	return text
+}
+
+// spell returns the header's spelling of a name, or the name itself if the file lacks that column.
+func (l layout) spell(name string) string {
+	if i := findColumn(l.names, name); i >= 0 {
+		return l.names[i]
+	}
+	return name
 }
 
 // findColumn returns the index of name in names, or -1. It tries an exact match, then a match that ignores

@@ -55,6 +55,7 @@ type recordReader struct {
 	// trim removes spaces around fields.
 	trim bool
 	// crIsData is set for Copy if the first line ends with a line feed alone. MySQL does not escape carriage returns.
+	// That line must fit in the buffer of in.
 	crIsData bool
 	// lines is the number of lines read completely.
 	lines int

@@ -78,17 +78,17 @@ type Options struct {
 
 // named returns the columns that the file must have because the options refer to them, in sorted order.
 func (o *Options) named() []string {
-	names := slices.Concat(o.Key.columns(), o.Omit)
+	names := slices.Clone(o.Omit)
 	for name := range o.Types {
 		names = append(names, name)
 	}
-	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // trivet_ttl may be absent: an export has it only if some key has a TTL
+	if o.TTLColumn != "" {
 		names = append(names, o.TTLColumn)
 	}
 	if o.ExpiryColumn != "" {
 		names = append(names, o.ExpiryColumn)
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name == EvictableColumn }) // an export has it only if some key is evictable
+	names = append(slices.DeleteFunc(names, isReserved), o.Key.columns()...) // an export has its own columns only if some key needs them
 	slices.Sort(names)
 	return slices.Compact(names)
 }
