@@ -48,8 +48,10 @@ export async function versionsOf(id) {
  * @param {Cursor} cursor
  * @param {(frame: WatchFrame) => void} take
  * @param {(error?: Failure) => void} state is called after each attempt. None follows a refusal.
+ * @param {object} [options]
+ * @param {boolean} [options.whileHidden] whether to continue in a hidden tab
  */
-export function changes(query, cursor, take, state) {
+export function changes(query, cursor, take, state, { whileHidden = false } = {}) {
   let failed = false;
 
   /** @param {AbortSignal} signal */
@@ -76,7 +78,7 @@ export function changes(query, cursor, take, state) {
       if (signal.aborted) return;
       const error = /** @type {Failure} */ (thrown);
       if (error.code === 'compacted' || error.code === 'future_revision') {
-        if (cursor.revision !== -1) take({ type: 'gap' });
+        if (cursor.revision !== -1) take({ type: 'gap', rewound: error.code === 'future_revision' });
         cursor.revision = -1;
         return;
       }
@@ -87,6 +89,6 @@ export function changes(query, cursor, take, state) {
     }
   }
 
-  const watch = poll(attempt, pollMS, { whileHidden: true, currentAt: cursor.currentAt });
+  const watch = poll(attempt, pollMS, { whileHidden, currentAt: cursor.currentAt });
   return watch.end;
 }

@@ -28,10 +28,11 @@ history.replaceState({ id: place.id }, '');
  * @template T
  * @param {string} name
  * @param {() => T} create
+ * @param {(kept: T) => boolean} [fits] if it returns false, the value is replaced, but only in this entry
  * @returns {T}
  */
-export function remembered(name, create) {
-  if (!place.kept.has(name)) place.kept.set(name, create());
+export function remembered(name, create, fits = () => true) {
+  if (!place.kept.has(name) || !fits(/** @type {T} */ (place.kept.get(name)))) place.kept.set(name, create());
   return /** @type {T} */ (place.kept.get(name));
 }
 

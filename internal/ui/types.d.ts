@@ -18,7 +18,8 @@ export interface Item extends KeyID {
   prev?: Item;
 }
 
-export type WatchFrame = { type: 'change'; revision: number; events: Item[] } | { type: 'gap' };
+/** A gap is rewound if the cluster is behind the watch, because another cluster has replaced it. */
+export type WatchFrame = { type: 'change'; revision: number; events: Item[] } | { type: 'gap'; rewound: boolean };
 
 /** What api.js throws. */
 export interface Failure extends Error {

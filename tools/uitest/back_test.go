@@ -31,6 +31,10 @@ func backToAWatch(c *cluster) {
 	p.says("60 changes")
 	p.leaveAndReturn(".lines a", func() { c.do("PUT", "/v1/kv/"+prefix+"away", "meanwhile") })
 	p.says("61 changes", "meanwhile", prefix+"000")
+	p.run(`import('/ui/nav.js').then(nav => nav.go(location.href + 'other/'))`)
+	p.says("Waiting for the first change")
+	p.run(`history.back()`)
+	p.says("61 changes")
 }
 
 func TestBackReturnsToListsAndReports(t *testing.T) {

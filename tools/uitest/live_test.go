@@ -234,3 +234,46 @@ func TestAWatchDoesNotRepeatARefusedRequest(t *testing.T) {
 	require.Equal(t, 1, eval[int](p, `refusals`))
 	require.NotContains(t, p.text(), "reconnecting")
 }
+
+func TestAHiddenTabStopsWatchingItsKey(t *testing.T) {
+	c := shared(t)
+	key := c.unique("hidden/")
+	c.do("PUT", "/v1/kv/"+key, "before")
+	p := c.open("/ui/keys?key=" + key)
+	p.awaitRefresh("from_revision")
+	const setHidden = `Object.defineProperty(document, 'hidden', { value: %t, configurable: true }); document.dispatchEvent(new Event('visibilitychange'))`
+	p.run(fmt.Sprintf(setHidden, true))
+	p.run(`window.ticks = window.requests = 0`)
+	p.afterResponse("/v1/watch", `requests++`)
+	p.run(`import('/ui/poll.js').then(({ poll }) => void poll(async () => ticks++, 500, { whileHidden: true }))`)
+	p.until(`ticks > 5`)
+	require.Zero(t, eval[int](p, `requests`))
+	c.do("PUT", "/v1/kv/"+key, "meanwhile")
+	p.run(fmt.Sprintf(setHidden, false))
+	p.shows("meanwhile")
+}
+
+func TestAKeyFollowsANewClusterAtTheSameAddress(t *testing.T) {
+	t.Parallel()
+	first, second := startAlone(t), startAlone(t)
+	for range 20 {
+		first.do("PUT", "/v1/kv/k", "of the first")
+	}
+	second.do("PUT", "/v1/kv/k", "of the second")
+	var member atomic.Pointer[cluster]
+	member.Store(first)
+	front := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		target, _ := url.Parse(member.Load().url(1))
+		r.SetURL(target)
+		r.Out.Host = r.In.Host
+	}})
+	t.Cleanup(front.Close)
+	first.front = front.URL
+
+	const versions = `document.querySelectorAll('.history button').length`
+	p := first.open("/ui/keys?key=k")
+	p.until(versions + ` === 20`)
+	member.Store(second)
+	p.shows("of the second")
+	p.until(versions + ` === 1`)
+}
