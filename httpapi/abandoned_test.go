@@ -129,3 +129,17 @@ func TestAScanForUsageEndsWhenItsClientLeaves(t *testing.T) {
 		assert.Zero(t, m.srv.results.Used()+m.srv.responses.Used(), "%s: memory was not released", key)
 	}
 }
+
+func TestAScanForUsageEndsAtItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newLimitsMember(t)
+		m.putAll(2*keysPerStep, "k/%d", "v", 0)
+		m.node.onRead = func(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
+			time.Sleep(request.DefaultTimeout + time.Millisecond)
+			return raftnode.Proof{Consistency: o.Consistency, Proven: true}, nil
+		}
+		w := httptest.NewRecorder()
+		m.srv.ServeHTTP(w, limitsRequest("GET", "/v1/kv?usage=true&delimiter=/"))
+		require.Equal(t, http.StatusGatewayTimeout, w.Code)
+	})
+}

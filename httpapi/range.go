@@ -50,8 +50,8 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		scanned := 0
 		doc.Page(v, &rq, func() bool {
 			if scanned++; scanned%keysPerStep == 0 {
-				if c.step(); c.r.Context().Err() != nil {
-					doc.err = &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the client left during the scan"}
+				if c.step(); c.outOfTime() {
+					doc.err = &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the scan did not finish in time: use a longer timeout"}
 				}
 			}
 			return doc.err == nil
