@@ -103,7 +103,7 @@ func (m *migration) copy(ctx context.Context) error {
 		return m.failed(m.to, err)
 	}
 	if existing > 0 && !m.copier.Merge {
-		return cli.Failf(cli.ExitNo, "%s already has %d keys in the range to copy: delete them with trivet delete or etcdctl del, or use --merge to overwrite keys with the same name", m.to, existing)
+		return cli.Failf(cli.ExitNo, "%s already has %d keys in the range to copy: narrow the range with --prefix, or use --merge to overwrite keys with the same name", m.to, existing)
 	}
 	if err := m.advanceRevision(ctx); err != nil {
 		return err
