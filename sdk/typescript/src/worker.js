@@ -120,12 +120,12 @@ export class Worker {
     return maxAttempts > 0 && attempt >= maxAttempts ? Infinity : Math.max(visibility, leastIsolation) * 2 ** Math.max(attempt - 3, 0);
   }
 
-  /** Returns the fields of a receive for the free slots, and for that many more. One suspect runs at a time. */
-  #wanted(more = 0) {
+  /** Returns the fields of a receive for the free slots. One suspect runs at a time. */
+  #wanted() {
     const { concurrency, visibility, maxAttempts, ordered } = this.options;
     if (this.#suspect && now() - this.#suspect.since > this.#isolation(this.#suspect.delivery)) this.#suspect = undefined;
     return {
-      limit: Math.min(concurrency - this.#slots.size + more, 100), visibility: duration(visibility),
+      limit: Math.min(concurrency - this.#slots.size, 100), visibility: duration(visibility),
       max_attempts: maxAttempts || undefined, ordered: ordered || undefined, skip_suspects: this.#suspect && true,
     };
   }
@@ -148,20 +148,24 @@ export class Worker {
   }
 
   /**
-   * Acknowledges a job whose handler has returned. Unless another receive is in flight, the same commit receives the next
-   * jobs, which start once the acknowledgment has ended. That receive has an identity, so it is retried until its outcome is known.
+   * Frees the slot of a job whose handler has returned, and acknowledges it. Unless another receive is in flight, the same
+   * commit receives the next jobs. That receive has an identity, so it is retried until its outcome is known.
    * @type {(delivery: Delivery, acknowledge: (together: boolean) => Promise<unknown>) => Promise<unknown>}
    */
   async #finish(delivery, acknowledge) {
-    if (this.#polling || this.#receiving.signal.aborted || this.#slots.size > this.options.concurrency || !this.#slots.has(delivery)) return acknowledge(false);
+    const { concurrency } = this.options;
+    if (this.#running.size > 2 * concurrency) return acknowledge(false); // acknowledgments are stalling
+    this.#slots.delete(delivery);
+    if (this.#polling || this.#receiving.signal.aborted || this.#slots.size >= concurrency) return acknowledge(false);
     this.#polling = true;
     const since = now(), acknowledged = acknowledge(true);
     /** @type {() => Promise<{jobs: Delivery[]}>} */
-    const receive = async () => this.api.operate('POST', `${this.path}/receive`, {
-      op: 'receive', subject: this.queue, together: true, query: { values: 'json' }, body: this.#wanted(1), timeout: Infinity, signal: this.#ending.signal,
+    const receive = () => this.api.operate('POST', `${this.path}/receive`, {
+      op: 'receive', subject: this.queue, together: true, query: { values: 'json' }, body: this.#wanted(), timeout: Infinity, signal: this.#ending.signal,
       avoidable: () => true, // the cluster may have no room to cache the jobs, which a poll does not need
     });
-    const received = Promise.allSettled([acknowledged, receive()]).then(async ([, result]) => {
+    // The jobs that have ended at the same moment free their slots first.
+    const received = Promise.allSettled([acknowledged, Promise.resolve().then(receive)]).then(async ([, result]) => {
       const jobs = result.status === 'fulfilled' ? result.value.jobs : []; // the next poll reports an error, if it lasts
       if (!this.api.closing) return jobs;
       // A closed client could not acknowledge them.
@@ -171,7 +175,6 @@ export class Worker {
     this.api.finish(received);
     const jobs = await received;
     this.#polling = false;
-    this.#slots.delete(delivery);
     for (const next of jobs) this.#start(next, since);
     this.#bell.ring();
     return acknowledged;
