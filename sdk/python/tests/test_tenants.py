@@ -48,7 +48,8 @@ class TenantTest(unittest.TestCase):
         self.start("backup run --to backups --every 1s")
         grants = " ".join(f"--write {kind}/" for kind in (*KINDS, "cache", "queues/mail"))
         token = self.run_shell(f"trivet token create desk {grants} --index inbox").strip()
-        self.client = Client(certs=self.dir / "certs/admin", token=token, timeout=60)
+        endpoints = [f"https://{api}" for _, api, _ in members]
+        self.client = Client(endpoints, certs=self.dir / "certs/admin", token=token, timeout=60)
         self.addCleanup(self.client.close)
 
     def start(self, arguments):
