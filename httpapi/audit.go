@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

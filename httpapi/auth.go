@@ -8,7 +8,7 @@ import (
 
 	"trivet/httpapi/internal/listen"
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/tlsconn"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"

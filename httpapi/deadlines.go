@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )

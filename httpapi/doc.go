@@ -39,6 +39,6 @@
 //
 //   - The server: limits.go (Config), server.go, routes.go, router.go, conn.go.
 //   - One request: call.go, auth.go, body.go, header.go, respond.go, memory.go, problem.go.
-//   - Access to the cluster: propose.go and read.go; then internal/gate, which etcd's API shares.
+//   - Access to the cluster: propose.go and read.go; then internal/server/gate, which etcd's API shares.
 //   - Handlers, in a file named for their resource. Start with leases.go, then kv.go and batch.go.
 package httpapi

@@ -10,7 +10,7 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )

@@ -7,7 +7,7 @@ import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

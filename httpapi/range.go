@@ -3,7 +3,7 @@ package httpapi
 import (
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 )
 

@@ -13,7 +13,7 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/request"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"

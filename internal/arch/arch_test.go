@@ -56,8 +56,8 @@ var layers = map[string]layer{
 	"recovery": {dirs: []string{"raftnode/internal/recovery"}, uses: []string{"schema", "shared", "store", "replication"}, never: []string{"net/http"}},
 	"member":   {dirs: []string{"raftnode"}, uses: []string{"schema", "shared", "store", "replication", "parts", "recovery"}, never: []string{"net/http"}},
 
-	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
-	"apis":       {dirs: []string{"httpapi", "internal/etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
+	"gate":       {dirs: []string{"internal/server/gate"}, uses: []string{"schema", "shared", "store", "member"}},
+	"apis":       {dirs: []string{"httpapi", "internal/server/etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
 	"binary":     {dirs: []string{"cmd"}, uses: []string{"schema", "jsondoc", "shared", "store", "client", "member", "apis"}},
 	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"schema", "shared", "store", "client", "member", "apis", "ports"}},
 
@@ -131,11 +131,11 @@ func TestLayersHaveNoCycle(t *testing.T) {
 func TestLayerRulesRejectForbiddenImports(t *testing.T) {
 	for pkg, imported := range map[string]string{
 		"trivet/client":                      "trivet/store",
-		"trivet/internal/access":             "trivet/internal/gate",
+		"trivet/internal/access":             "trivet/internal/server/gate",
 		"trivet/store/internal/keyindex":     "time",
 		"trivet/raftnode/internal/wal":       "trivet/raftnode/internal/readindex",
 		"trivet/raftnode/internal/readindex": "trivet/raftnode/internal/failover",
-		"trivet/internal/etcdapi":            "trivet/httpapi",
+		"trivet/internal/server/etcdapi":     "trivet/httpapi",
 		"trivet/examples/shop":               "trivet/internal/units",
 	} {
 		require.Error(t, checkImport(pkg, imported), "%s imports %s", pkg, imported)

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"trivet/internal/apijson"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

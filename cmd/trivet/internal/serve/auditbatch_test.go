@@ -17,7 +17,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/logqueue"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 )
 

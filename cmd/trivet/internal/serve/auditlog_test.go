@@ -16,7 +16,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/logqueue"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 )
 
 func TestRecordsGoToTheMainLogWhileTheAuditFileFails(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"trivet/internal/etcdapi"
+	"trivet/internal/server/etcdapi"
 	"trivet/internal/units"
 	"trivet/raftnode"
 )

@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"trivet/internal/etcdapi"
+	"trivet/internal/server/etcdapi"
 	"trivet/raftnode"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 )
 
 // Implementing another of etcd's administrative calls fails this test until the call leaves a record.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 )

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"trivet/internal/fair"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 	"trivet/raftnode"
 	"trivet/store"
 )

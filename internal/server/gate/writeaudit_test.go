@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/httpapi"
-	"trivet/internal/etcdapi"
+	"trivet/internal/server/etcdapi"
 	"trivet/internal/testing/longtest"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"

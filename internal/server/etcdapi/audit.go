@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"trivet/internal/access"
-	"trivet/internal/gate"
+	"trivet/internal/server/gate"
 )
 
 // audit logs a call that requires admin permission, with its result. The object attributes name its target.
