@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ._connection import Connection, Steps
 from ._endpoint import Endpoint
@@ -15,12 +15,20 @@ from ._errors import Problem
 from ._http import Response, new_response
 from ._runtime import Interest
 
-if TYPE_CHECKING:
-    from ._batch import Batch
-
 # A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s.
 SILENCE = 15.0
 LONGEST_COMMIT = 5.0  # the members' default timeout
+
+
+class Batched(Protocol):
+    """The batch that a call carries, as its attempts and its session use it."""
+
+    places: int  # the number of seqs that it needs
+    attempts: int
+    identity: tuple[int, int] | None  # the session, and the first seq
+
+    def begin(self) -> tuple[bytes, Callable[[Response | Problem], Response | Problem]]: ...
+    def in_doubt(self) -> bool: ...
 
 
 @dataclass(slots=True)
@@ -43,7 +51,7 @@ class Call:
     tick: Callable[[], None] | None = None  # runs regularly while the call waits
     unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
     label: str = ""  # its name for the hook `on_call`, instead of that of its route
-    batch: "Batch | None" = None  # supplies the body of each attempt, at the moment when it is sent
+    batch: Batched | None = None  # supplies the body of each attempt, at the moment when it is sent
     doubt: bool = False  # an earlier request with its identity may have applied it
     failed_attempts: int = 0  # once it has ended: those that were retried or left unanswered
 
