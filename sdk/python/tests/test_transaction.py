@@ -1,6 +1,7 @@
 """Transactions, and the updates that build on them. These tests need the same member as test_client.py."""
 
 import asyncio
+import time
 import unittest
 import uuid
 from contextlib import suppress
@@ -187,6 +188,22 @@ class TransactionTest(unittest.TestCase):
                 return client._api.process.turns.read_of(key)
 
         self.assertIsNone(asyncio.run(race()))
+
+    def test_a_slow_attempt_is_repeated_after_a_conflict_if_the_time_left_suffices_for_another(self):
+        def update(key, duration):
+            def change(n):
+                if n is None:
+                    self.client.put(key, 1)
+                skipped.append(duration)
+                return (n or 0) + 1
+
+            skipped = []
+            with mock.patch("trivet._transaction.monotonic", lambda: time.monotonic() + sum(skipped)):
+                return self.client.update(key, change, timeout=1000)
+
+        self.assertEqual(update(self.keys[0], 350), 2)
+        with self.assertRaisesRegex(TrivetError, "^precondition_failed"):
+            update(self.keys[1], 480)
 
     def test_cancel_job_reports_whether_there_was_a_job_with_the_id(self):
         cancel = partial(self.client.cancel_job, self.name, id=self.client.enqueue(self.name, 1))

@@ -69,7 +69,8 @@ class Transaction:
                 if turn.queues and (other_key := min(filter(is_key, others), default=None)):
                     turns.end(turn)
                     turn = Turn(runtime, keys := [*self.keys, other_key])
-                if (spare := deadline - monotonic() - 2 * took) <= 0:
+                # Without a margin, the last commit could time out in flight, which would leave its outcome unknown.
+                if (spare := deadline - monotonic() - took - min(took, limit / 10)) <= 0:
                     detail = "other writes changed what the transaction had read until its timeout"
                     raise TrivetError({"code": "precondition_failed", "detail": detail})
                 # The first pauses are short, because other transactions may be waiting for this one's turn.

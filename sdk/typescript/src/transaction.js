@@ -40,7 +40,8 @@ export async function transact(api, body, options) {
       readTurn.conflicted(others);
       const otherKey = readTurn.holdsKeys ? others.find(isKey) : undefined;
       if (otherKey) turnKeys = [...keys, otherKey];
-      const spare = deadline - now() - 2 * round;
+      // Without a margin, the last commit could time out in flight, which would leave its outcome unknown.
+      const spare = deadline - now() - round - Math.min(round, timeout / 10);
       if (spare <= 0) {
         const detail = 'other writes changed what the transaction had read until its timeout';
         throw new TrivetError({ code: 'precondition_failed', detail });

@@ -132,6 +132,22 @@ test("two updates that conflict at each other's keys do not wait for each other"
   assert.deepEqual(await Promise.all([update(a, b), update(b, a)]), [1, 1]);
 });
 
+test('a slow attempt is repeated after a conflict if the time left suffices for another', async (t) => {
+  const clock = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, 'now', () => clock() + skipped);
+  await using client = new Trivet({ timeout: 1_000_000 });
+  const update = (key, duration) =>
+    client.update(key, async (n) => {
+      if (n === undefined) await client.put(key, 1);
+      skipped += duration;
+      return (n ?? 0) + 1;
+    });
+  const [, a, b] = newKeys();
+  assert.equal(await update(a, 350_000), 2);
+  await assert.rejects(update(b, 480_000), { code: 'precondition_failed', outcome: 'not_applied' });
+});
+
 test('cancelJob reports whether there was a job with the ID', async () => {
   const queue = randomUUID();
   const { id } = await trivet.enqueue(queue, 1);
