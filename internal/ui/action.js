@@ -69,9 +69,11 @@ addEventListener('refused', () => {
  * @param {string} subject a singular noun phrase, such as "Job 7"
  * @param {string} verb a past participle, such as "retried"
  * @param {(progress: (detail: string) => void) => Promise<string | void>} run may return a sentence to add
+ * @param {() => Promise<void>} [showResult] reads what run has changed, so that the next action does not start from
+ *   the old state. It reports its own errors.
  * @returns {Promise<boolean>} whether the action is known to be done
  */
-export async function act(subject, verb, run) {
+export async function act(subject, verb, run, showResult) {
   if (busy()) return false;
   const focused = document.activeElement;
   const mine = refusedTokens;
@@ -81,7 +83,9 @@ export async function act(subject, verb, run) {
   const progress = (detail) => report({ state: 'running', summary: `${subject} is being ${verb}…`, detail });
   progress();
   try {
-    report({ state: 'done', summary: `${subject} was ${verb}.`, detail: (await run(progress)) || undefined });
+    const detail = (await run(progress)) || undefined;
+    await showResult?.();
+    report({ state: 'done', summary: `${subject} was ${verb}.`, detail });
     return true;
   } catch (thrown) {
     const error = /** @type {import('./types.js').Failure & { partial?: string }} */ (thrown);

@@ -29,6 +29,7 @@ import { patch } from './patch.js';
 let draft = null;
 /** @type {(saved: boolean) => void} */
 let onChange = () => {};
+let showKey = async () => {};
 
 /** @type {HTMLTextAreaElement} */
 const box = h('textarea', { class: 'content', spellcheck: 'false', 'aria-label': 'New value', onkeydown: shortcut });
@@ -44,9 +45,11 @@ export const isOpen = () => draft !== null;
 /**
  * listen sets the function that is called when the editor opens, closes or saves.
  * @param {(saved: boolean) => void} listener
+ * @param {() => Promise<void>} show brings the pane up to date. A save ends only after it.
  */
-export function listen(listener) {
+export function listen(listener, show = async () => {}) {
   onChange = listener;
+  showKey = show;
 }
 
 /**
@@ -112,7 +115,7 @@ async function save() {
   let next = mine.state;
   mine.state = 'saving';
   draw();
-  const saved = await act(`The key ${nameOf(mine.id)}`, 'saved', async () => {
+  const write = async () => {
     try {
       mine.base = { ...mine.base, mod_revision: await writeItem(mine.id, bytes(text), mine.base, mine.evictable) };
     } catch (error) {
@@ -124,7 +127,8 @@ async function save() {
       next = 'conflict';
       throw new NotDone(item ? 'It was changed meanwhile' : 'It was deleted meanwhile');
     }
-  });
+  };
+  const saved = await act(`The key ${nameOf(mine.id)}`, 'saved', write, showKey);
   Object.assign(mine, saved ? { state: 'editing', savedText: text, news: '' } : { state: next });
   if (draft === mine && saved && box.value === text) close();
   draw();

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -221,4 +222,26 @@ func TestAnEditAltersNoOtherByte(t *testing.T) {
 	p.press("Save")
 	p.says("was saved")
 	require.Equal(t, odd+"more", c.do("GET", "/v1/kv/"+key, ""))
+}
+
+// Otherwise, the next edit would start from the replaced value, and conflict with the user's own write.
+func TestAWriteIsReportedOnlyOnceThePaneShowsIt(t *testing.T) {
+	c := shared(t)
+	key := c.unique("reported/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?key=" + key)
+	p.yes()
+	p.edit("second")
+	p.afterResponse("/v1/", `if (!/"(put|delete)"/.test(o?.body)) await new Promise(done => setTimeout(done, 300))`)
+	paneAt := func(report string) string {
+		p.says(report)
+		return eval[string](p, `document.querySelector('.viewer').innerText`)
+	}
+	p.press("Save")
+	assert.Contains(t, paneAt("was saved"), "second")
+	p.until(`document.querySelectorAll('.history button')[1].click() ?? true`)
+	p.press("Restore")
+	assert.Contains(t, paneAt("was restored"), "first")
+	p.press("Delete")
+	assert.Contains(t, paneAt("was deleted"), "This key does not exist")
 }
