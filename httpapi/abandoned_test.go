@@ -33,9 +33,8 @@ func (w hookedWriter) Write(p []byte) (int, error) {
 }
 
 // requireAbandonedReadStops sends a read whose client leaves, and one whose timeout passes, just as the member begins to
-// read. Neither may do more work than one operation, and the first must give up at its first failed write.
+// read. Neither may take more than one step, and the first must give up at its first failed write.
 func (m *limitsMember) requireAbandonedReadStops(g generator, name string) {
-	const stepsOfOneOperation = 1_000_000 >> 13
 	method, _, _ := strings.Cut(g.route, " ")
 	for _, leaves := range []bool{true, false} {
 		r := limitsRequest(method, g.request()...)
@@ -44,7 +43,7 @@ func (m *limitsMember) requireAbandonedReadStops(g generator, name string) {
 			if leaves {
 				leave()
 			} else {
-				time.Sleep(request.DefaultTimeout) // virtual
+				time.Sleep(request.DefaultTimeout + time.Millisecond) // virtual; timers of the same instant fire in any order
 			}
 			return raftnode.Proof{Consistency: o.Consistency, Proven: true}, nil
 		}
@@ -63,7 +62,7 @@ func (m *limitsMember) requireAbandonedReadStops(g generator, name string) {
 		}()
 		leave()
 		m.node.onRead = nil
-		assert.LessOrEqual(m.t, c.asLong().steps, stepsOfOneOperation, "%s: steps after it was abandoned", name)
+		assert.LessOrEqual(m.t, c.asLong().steps, 1, "%s: steps after it was abandoned", name)
 		assert.LessOrEqual(m.t, failed, 1, "%s: writes after the client has left", name)
 	}
 }

@@ -430,7 +430,7 @@ func (b *batchRun) revision() uint64 {
 
 // result returns the result of an operation, and executes the operation if it is a read. The result is valid
 // until the next call. Once the results of the reads reach maxBatchReadBytes, each further read fails as too large.
-// The work of one read is bounded, but that of a batch is not, so further reads also fail once the call is out of time.
+// Reads also fail once the call is out of time.
 func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	if r := b.results[place]; r != nil {
 		return r
@@ -447,7 +447,7 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 		if place%16 == 15 {
 			c.step()
 		}
-		r = b.view.DoInSteps(b.ops[place].Op, c.step)
+		r = b.view.DoInSteps(b.ops[place].Op, c.proceed)
 	} else {
 		r = b.nextGetResult()
 		if p := c.mayDo(b.ops[place].Op); p != nil { // must follow the read: see gate.May

@@ -154,6 +154,12 @@ func (c *call) step() {
 	c.startMeter()
 }
 
+// proceed is step for a read, and reports whether that should continue.
+func (c *call) proceed() bool {
+	c.step()
+	return !c.outOfTime()
+}
+
 func (c *call) startMeter() { c.asLong().cpu.Start() }
 
 // stopMeter stops measuring the request's CPU time, and may sleep so that other requests get their share. A

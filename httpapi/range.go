@@ -49,10 +49,8 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		doc := c.newDocument(media.JSON)
 		scanned := 0
 		doc.Page(v, &rq, func() bool {
-			if scanned++; scanned%keysPerStep == 0 {
-				if c.step(); c.outOfTime() {
-					doc.err = &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the scan did not finish in time: use a longer timeout"}
-				}
+			if scanned++; scanned%keysPerStep == 0 && !c.proceed() {
+				doc.err = &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the scan did not finish in time: use a longer timeout"}
 			}
 			return doc.err == nil
 		})

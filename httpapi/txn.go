@@ -70,6 +70,6 @@ func readTxn(c *call, op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetp
 	if p := c.reserveResults(v.ResultMemory(op)); p != nil {
 		return nil, p
 	}
-	result := v.DoInSteps(op, c.step)
+	result := v.DoInSteps(op, c.proceed)
 	return result, result.Problem
 }

@@ -34,9 +34,11 @@ type budget struct {
 	light, deferred bool
 	// metered is set from levelMeter on, where all kinds of work are charged.
 	metered bool
-	// between, unless nil, is called by a read after each stepWork. stepped is the work at the last call.
-	between func()
-	stepped uint64
+	// proceed, unless nil, is called by a read after each stepWork. stepped is the work at the last call, and
+	// abandoned is set once it has returned false.
+	proceed   func() bool
+	stepped   uint64
+	abandoned bool
 }
 
 const stepWork = 1 << 13
@@ -70,9 +72,13 @@ func (b *budget) walk(keys uint64) bool {
 	}
 	b.walked += keys
 	b.work += keys
-	if b.between != nil && b.work-b.stepped >= stepWork {
-		b.stepped = b.work
-		b.between()
+	if b.proceed != nil {
+		if b.work-b.stepped >= stepWork && !b.abandoned {
+			b.stepped, b.abandoned = b.work, !b.proceed()
+		}
+		if b.abandoned {
+			return false
+		}
 	}
 	b.deferred = b.light && b.work > lightWork
 	return !b.deferred && (b.maxWalked == 0 || b.walked <= b.maxWalked)
@@ -82,6 +88,9 @@ func (b *budget) walk(keys uint64) bool {
 func (b *budget) checkExhausted() *trivetpb.Problem {
 	if b.walk(0) {
 		return nil
+	}
+	if b.abandoned {
+		return problemf(trivetpb.Code_TIMEOUT, "the read did not finish in time: use a longer timeout")
 	}
 	if b.deferred {
 		return trivetpb.NewDeferral()

@@ -228,9 +228,9 @@ func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 // DoInSteps executes a read-only operation (see ReadOnly). Any other or invalid operation yields a result
 // with a Problem. The operation is not retained, and the result's bytes must not be modified.
 //
-// It calls between, if it is not nil, after about every half millisecond of work. A server can use that
-// to let other requests run first.
-func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
+// It calls proceed, if it is not nil, after about every half millisecond of work. A server can use that
+// to let other requests run first. If proceed returns false, the operation fails with TIMEOUT.
+func (v *View) DoInSteps(op *trivetpb.Op, proceed func() bool) *trivetpb.Result {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	result := &trivetpb.Result{Revision: v.revision}
@@ -240,7 +240,7 @@ func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	}
 	if problem == nil {
 		b := v.newBudget()
-		b.between = between
+		b.proceed = proceed
 		r := v.reading // a copy, because the View may have concurrent readers
 		r.budget = &b
 		problem = r.op(result, op.Op)

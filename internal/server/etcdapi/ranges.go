@@ -131,6 +131,9 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		if cut && int64(len(resp.Kvs)) > limit {
 			break
 		}
+		if (resp.Count+int64(len(resp.Kvs)))%1024 == 1023 && ctx.Err() != nil {
+			return nil, contextError(ctx)
+		}
 		if !passesRevisionFilters(r, int64(item.ModRevision), int64(item.CreateRevision)) {
 			resp.Count++
 			continue
@@ -138,13 +141,8 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		if size += len(item.Key) + len(item.Value) + 32; size > s.cfg.MaxAnswerBytes {
 			return nil, status.Errorf(codes.ResourceExhausted, "etcdserver: range response exceeds %d bytes: set a limit and paginate", s.cfg.MaxAnswerBytes)
 		}
-		if scanned += kvBytes + len(item.Key); len(resp.Kvs)%1024 == 1023 {
-			if ctx.Err() != nil {
-				return nil, contextError(ctx)
-			}
-			if !callOf(ctx).tryReserve(scanned) {
-				return nil, needMemory(2 * scanned)
-			}
+		if scanned += kvBytes + len(item.Key); len(resp.Kvs)%1024 == 1023 && !callOf(ctx).tryReserve(scanned) {
+			return nil, needMemory(2 * scanned)
 		}
 		resp.Kvs = append(resp.Kvs, kvOf(item))
 	}

@@ -60,8 +60,14 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 			return err
 		}
 		var cpu cpushare.Meter
-		done := v.DoInSteps(op, func() { cpu.Step(s.gate.CPU) })
+		done := v.DoInSteps(op, func() bool {
+			cpu.Step(s.gate.CPU)
+			return ctx.Err() == nil
+		})
 		cpu.Stop(s.gate.CPU)
+		if done.Problem.GetCode() == trivetpb.Code_TIMEOUT {
+			return contextError(ctx)
+		}
 		if done.Problem != nil {
 			return errorOf(ctx, done.Problem)
 		}
