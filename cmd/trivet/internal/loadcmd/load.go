@@ -86,7 +86,7 @@ reported and left alone, and the exit status is then 1.`,
 	flags.BoolVar(&f.compare, "compare", false, "list its differences from the cluster, and write nothing")
 	flags.BoolVar(&f.sync, "sync", false, "write only its differences from the cluster, and delete the extra keys under its prefix")
 	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation; requires --expect-rows")
-	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "write nothing unless it has exactly this `number` of rows, not counting a header")
+	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "write nothing unless it has exactly this `number` of rows, not counting a header or blank rows")
 	flags.BoolVar(&f.keepRevision, "keep-revision", false, "with jobs from another cluster: do not advance the revision or compact the history")
 	f.rows.add(cmd)
 	fileFlags := append([]string{"merge", "key", "ttl", "ttl-pauses", "dry-run", "compare", "sync", "yes", "expect-rows", "format", "omit", "columns", "separator", "encoding", "skip-bad-rows"}, keyOnlyFlags...)

@@ -31,7 +31,8 @@ type converter struct {
 	rowLine      int
 	isJSON       bool // the file is JSON, not a table
 	// numbers has a parser for each column with a declared type. Only Integer and Decimal columns use theirs.
-	numbers map[string]*numberParser
+	numbers  map[string]*numberParser
+	floatIDs floatIDCheck
 }
 
 // newConverter returns a converter. spell maps a name in the options to the name in the file. pointIsDecimal
@@ -261,8 +262,8 @@ func (c *converter) keyText(members []jsonobj.Member, name string) (string, erro
 	case typed, name == KeyColumn && c.isJSON:
 	case strings.Contains(text, "E+") && roundedID.MatchString(text):
 		return "", columnError(name, value, errRounded)
-	case name != KeyColumn && strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // data frames write integer IDs like this after converting them to floats
-		return "", columnError(name, value, errors.New("give the column the type integer to drop .0 from the key, or text to keep it"))
+	case name != KeyColumn:
+		c.floatIDs.add(name, text, c.rowLine)
 	}
 	return text, nil
 }

@@ -41,7 +41,7 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		return err
 	}
 	o.recognize(t.describe())
-	return t.each(in, head, func(rec record, r *recordReader) error {
+	err = t.each(in, head, func(rec record, r *recordReader) error {
 		if err := cmp.Or(t.checkCopyOrCSV(rec, r.escaped), t.checkEscapes(rec)); err != nil {
 			return fmt.Errorf("line %d: %w", rec.line, err)
 		}
@@ -52,6 +52,7 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		row.Line, row.Unterminated, row.Err = rec.line, rec.unterminated, withLastLine(err, rec.line, r.lines)
 		return visit(row)
 	})
+	return cmp.Or(err, t.floatIDs.err())
 }
 
 // each calls visit for each record below the header that is not blank.

@@ -87,7 +87,7 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 		}
 		return fmt.Errorf("no row has the field %q: the first has %s%s", unseen[0], listNames(firstNames), limit)
 	}
-	return nil
+	return c.floatIDs.err()
 }
 
 func describeJSON(head []byte, dialect Dialect) string {

@@ -104,7 +104,6 @@ func TestIgnoredOrInvalidInputIsAlwaysReported(t *testing.T) {
 		"id\n1.23457E+18\n":                  {`2 bad: column "id": invalid value "1.23457E+18": a spreadsheet`},
 		"id,a\n1,x\n2,\"y\n3,z\n":            {`2 u/1`, `error: line 3: a quoted field has no closing quote`},
 		"1,x\n2,y\n":                         {`error: no header has the key columns ["id"]; line 1 has ["1" "x"]`},
-		"id\n7.0\n":                          {`2 bad: column "id": invalid value "7.0": give the column the type integer`},
 		"# users\n{\"id\":1}\n":              {`error: the input looks like JSON`},
 		"id,a,a\n":                           {`error: line 1: two columns are named "a"`},
 		"PK\x03\x04":                         {`error: this is a workbook`},
@@ -241,4 +240,19 @@ func TestFieldsNamedLikeTheBase64ColumnsLoadWhole(t *testing.T) {
 	require.Equal(t, "2 k {\"trivet_key64\":\"/w==\",\"name\":\"ann\",\"trivet_value64\":\"aGk=\"}\n3 l {\"name\":\"bob\"}\n4 m \xff\n5 \xff hi\n",
 		read("trivet_key,trivet_key64,name,trivet_value64\nk,/w==,ann,aGk=\nl,,bob,\nm,,,/w==\n,/w==,,aGk=\n", o))
 	require.Equal(t, "1 u/1 hi\n", read(`{"id":1,"trivet_value64":"aGk="}`, Options{}), "only an export can have such fields")
+}
+
+func TestOnlyAKeyColumnOfWholeNumbersIsTakenForFloats(t *testing.T) {
+	for ids, refused := range map[string]bool{"7.0": true, "6 7.0": true, "-1.0 7.0": true, "6 7": false, "6.9 7.0": false, "7.0 ann": false} {
+		csv, json := "id\n", ""
+		for id := range strings.FieldsSeq(ids) {
+			csv, json = csv+id+"\n", json+`{"id":"`+id+`"}`+"\n"
+		}
+		for _, file := range []string{csv, json} {
+			got := read(file, Options{})
+			require.NotContains(t, got, "bad:")
+			require.Equal(t, refused, strings.Contains(got, "give the column the type integer"), got)
+			require.NotContains(t, read(file, Options{Types: map[string]Type{"id": Text}}), "error")
+		}
+	}
 }
