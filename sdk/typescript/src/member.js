@@ -257,6 +257,7 @@ export class Attempt {
   abandon() {
     this.#background = true;
     this.#request.socket?.unref();
+    if (!this.member.balanced) this.#pool.background.add(this.#request); // at a balancer, a call waits for each probe
     this.watch();
     if (this.#wait) return; // it may yet deliver a lock or jobs, which must be released
     const { abandoned } = this.member, [oldest] = abandoned.add(this);

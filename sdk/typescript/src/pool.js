@@ -12,6 +12,8 @@ const idleTime = 30_000;
 const keptIdle = 4;
 const spareIdleTime = 5000;
 const connectTime = 15_000;
+/** Node cannot exit during a TCP handshake, even that of an unreferenced socket, so one that no call needs ends sooner. */
+const unneededConnectTime = 1000;
 const maxHandshakes = 4;
 
 /**
@@ -28,6 +30,8 @@ export class Pool {
   #tlsSession;
   /** Requests without a connection, oldest first, and whether one is being opened for them. @type {Map<http.ClientRequest, boolean>} */
   #waiting = new Map();
+  /** Requests that must not keep the process alive. @type {WeakSet<http.ClientRequest>} */
+  background = new WeakSet();
   /** When each pending handshake began. @type {Map<Socket, number>} */
   #handshakes = new Map();
   #handshakeTime = 0;
@@ -81,8 +85,14 @@ export class Pool {
     const socket = this.secure ? tls.connect({ host, port, secureContext, servername: net.isIP(host) ? undefined : host, session: this.#tlsSession }) : net.connect(port, host);
     this.#all.add(socket);
     this.#handshakes.set(socket, began);
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    const endIfUnneeded = () => {
+      if (socket.connecting && this.#waiting.keys().every((each) => this.background.has(each))) socket.destroy(new Error('no response'));
+    };
     const settle = (/** @type {Error | undefined} */ error) => {
       if (!this.#handshakes.delete(socket)) return;
+      clearInterval(timer);
       if (error) {
         this.#tlsSession = undefined;
         if (this.#waiting.has(request)) this.cancel(request, error);
@@ -94,6 +104,7 @@ export class Pool {
     };
     socket.setNoDelay().setKeepAlive(true, 1000).setTimeout(connectTime).unref()
       .once(this.secure ? 'secureConnect' : 'connect', settle)
+      .once('connectionAttempt', () => (timer = setInterval(endIfUnneeded, unneededConnectTime)).unref?.())
       .on('error', settle)
       .on('session', (session) => { this.#tlsSession = session; })
       .on('timeout', () => socket.destroy(new Error('no response')))
