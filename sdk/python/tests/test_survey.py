@@ -1,5 +1,8 @@
 """The choice of a member. These tests need no member."""
 
+import contextlib
+import itertools
+import os
 import random
 import threading
 import unittest
@@ -12,12 +15,28 @@ from trivet._survey import Survey, shuffled
 HOUR = 3600
 
 
+class Ready(BaseHTTPRequestHandler):
+    def do_GET(self):
+        response = f"HTTP/1.1 200 \r\nContent-Length: 1\r\nConnection: close\r\n\r\n{self.server.letter}"
+        with contextlib.suppress(ConnectionError):  # the client may have left
+            self.wfile.write(response.encode())
+
+
 class SurveyTest(unittest.TestCase):
     def setUp(self):
         self.now = 0
         clock = mock.patch("trivet._survey.monotonic", lambda: self.now)
         clock.start()
         self.addCleanup(clock.stop)
+
+    def member(self, letter):
+        """Returns the endpoint of a server that responds to every request with the letter."""
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Ready)
+        server.letter = letter
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}"
 
     def survey(self, milliseconds):
         """The members are their places in the client's order."""
@@ -121,3 +140,25 @@ class SurveyTest(unittest.TestCase):
             self.now += 10
             self.assertIn(b"0", (client.get_bytes("key") for _ in range(5000)))
             self.assertEqual({client.get_bytes("key") for _ in range(20)}, {b"0"})
+
+    @mock.patch("trivet._router.monotonic", lambda: 0)
+    @mock.patch("trivet._connection.monotonic", lambda: 2e9)
+    def test_a_probe_has_no_round_trip_if_the_clock_goes_back(self):
+        """freezegun shows its clock to only some of a thread's functions, and may stop during a survey."""
+        with Client([self.member("a")] * 2) as client:
+            survey = client._api.process.transport.router._survey
+            for began in (2e9, 0):
+                times = itertools.chain([began], itertools.repeat(2e9))
+                with self.subTest(began=began), mock.patch("trivet._attempt.monotonic", side_effect=times):
+                    self.assertIsNone(survey._round_trip(survey.current))
+
+    @mock.patch("trivet._router.monotonic", lambda: 0)
+    @mock.patch("trivet._attempt.monotonic", lambda: 0)
+    @mock.patch("trivet._router.shuffled", lambda endpoints: endpoints[::-1])
+    @mock.patch.dict(os.environ, clear=True)
+    def test_a_client_without_endpoints_stays_at_the_first_default_port(self):
+        defaults = ",".join(self.member(name) for name in "ab")
+        with mock.patch("trivet._config.DEFAULT_ENDPOINTS", defaults), Client() as client:
+            with mock.patch.object(Survey, "start_if_due") as survey:
+                self.assertEqual(client.get_bytes("key"), b"a")
+            survey.assert_not_called()

@@ -91,6 +91,7 @@ class Config:
         if endpoints is None:
             listed = in_certs("endpoints")
             endpoints = env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else None)
+        self.ordered = endpoints is None  # the later default ports may belong to other servers
         if endpoints is None:  # after a typo, the client would write to another cluster than the intended one
             refuse_near_miss(environment, "TRIVET_ENDPOINTS")
             if not certs:

@@ -28,7 +28,7 @@ class Router:
 
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         self.config = config
-        self.endpoints = [Endpoint(url, config, runtime) for url in shuffled(config.endpoints)]
+        self.endpoints = [Endpoint(url, config, runtime) for url in (config.endpoints if config.ordered else shuffled(config.endpoints))]
         # How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload.
         self.patience = 0.2
         self._latency, self._rivaled = 0.0, -math.inf
@@ -132,13 +132,13 @@ class _Readiness:
         probe = Attempt(self._endpoint, PROBE, "", self._endpoint.take())
         with contextlib.closing(probe):
             probe.advance()
-            while probe.result is None and (left := probe.began + LONGEST_PROBE - monotonic()) > 0:
-                run(THREADS.poll([probe.interest], left) if probe.interest else THREADS.sleep(0.005))
+            while probe.result is None and 0 <= (waited := monotonic() - probe.began) < LONGEST_PROBE:
+                run(THREADS.poll([probe.interest], LONGEST_PROBE - waited) if probe.interest else THREADS.sleep(0.005))
                 if os.getpid() != self._pid:
                     return None
                 probe.advance()
             took = monotonic() - probe.sent
-        if not isinstance(probe.result, Response):
+        if not isinstance(probe.result, Response) or took < 0:  # a test's fake clock can go back
             return None
         # A client that returns to this member must not leave again for what it saw before it left.
         if monotonic() - self._asked > 2 * PROBE_EVERY:
@@ -176,7 +176,8 @@ class Members(Router):
 
     def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
         self._leave(self._current)
-        self._survey.start_if_due()
+        if not self.config.ordered:
+            self._survey.start_if_due()
         endpoint = self._current
         if tried:
             first, stalled = self.endpoints.index(endpoint), [a for a in tried if a.result is None]

@@ -66,6 +66,8 @@ export class Config {
       refuseNearMiss(variables, 'TRIVET_ENDPOINTS');
       if (!certs) refuseNearMiss(variables, 'TRIVET_CERTS');
     }
+    /** The default ports keep their order, because the later ones may belong to other servers. */
+    this.ordered = endpoints === undefined;
     const names = String(endpoints ?? defaultEndpoints).split(/[\s,]+/).filter(Boolean);
     this.endpoints = names.map((text) => parseEndpoint(text, this.secured));
     this.schemeless = new Set(this.endpoints.filter((_, i) => !names[i]?.includes('://')));

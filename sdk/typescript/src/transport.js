@@ -88,7 +88,7 @@ export class Transport {
     this.config = config;
     /** A single endpoint may be a load balancer, where another connection reaches another member. */
     this.balanced = config.endpoints.length === 1;
-    this.#members = shuffled(config.endpoints).map((url) => new Member(url, config));
+    this.#members = (config.ordered ? config.endpoints : shuffled(config.endpoints)).map((url) => new Member(url, config));
     this.#survey = new Survey(this.#members);
   }
 
@@ -255,7 +255,7 @@ export class Transport {
   #choose(attempts, open) {
     if (this.balanced) return [...open].filter(({ sent }) => sent).length < maxBalanced ? this.#current : undefined;
     this.#shouldLeave(this.#current);
-    void this.#survey.runIfDue();
+    if (!this.config.ordered) void this.#survey.runIfDue();
     if (attempts.length === 0) return this.#current;
     const tries = (/** @type {Member} */ member) => attempts.filter((attempt) => attempt.member === member).length;
     const first = this.#members.indexOf(this.#current), busy = [...open].filter(({ member, began }) => began > member.dropped).map(({ member }) => member);

@@ -1,8 +1,11 @@
 // The choice of a member. These tests need no member.
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import net from 'node:net';
 import { test } from 'node:test';
+import { environment } from '../src/config.js';
 import { Trivet } from '../src/index.js';
 import { shuffled, Survey } from '../src/survey.js';
 
@@ -120,4 +123,47 @@ test('a client returns to a member that was not ready, and then stays', { timeou
   time += 10_000;
   for (let calls = 0; (await member()) === 1; calls++) assert.ok(calls < 5000);
   for (let i = 0; i < 20; i++) assert.equal(await member(), 0);
+});
+
+test('an endpoint that drops packets does not keep a finished process alive', async (t) => {
+  // This process accepts nothing during spawnSync, so the kernel ignores connections once the backlog is full.
+  const hole = createServer();
+  await once(hole.listen({ port: 0, host: '127.0.0.1', backlog: 1 }), 'listening');
+  t.after(() => hole.close().closeAllConnections());
+  const { port } = hole.address();
+  const script = `
+    import { once } from 'node:events';
+    import { createServer } from 'node:http';
+    import net from 'node:net';
+    import { Trivet } from ${JSON.stringify(import.meta.resolve('../src/index.js'))};
+    const backlog = Array.from({ length: 8 }, () => net.connect(${port}, '127.0.0.1').on('error', () => {}));
+    await once(backlog[0], 'connect');
+    for (const socket of backlog) socket.destroy();
+    net.Socket.prototype.setTimeout = function () { return this; }; // the process must not wait for these timeouts
+    Math.random = () => 0; // keeps the order of the endpoints
+    const member = createServer((_, response) => response.end('value')).on('connection', (socket) => socket.unref());
+    await once(member.listen(0, '127.0.0.1').unref(), 'listening');
+    const endpoints = [${port}, member.address().port].map((port) => 'http://127.0.0.1:' + port);
+    const trivet = new Trivet({ endpoints, timeout: 50_000 });
+    await trivet.getBytes('key');
+    const now = performance.now.bind(performance);
+    performance.now = () => now() + 20_000; // starts a survey
+    console.log(String(await trivet.getBytes('key')));`;
+  const child = spawnSync(process.execPath, ['--input-type=module', '-e', script], { timeout: 60_000 });
+  assert.deepEqual([child.status, String(child.stdout)], [0, 'value\n'], String(child.stderr));
+});
+
+test('a client without endpoints stays at the first default port', async (t) => {
+  t.mock.method(performance, 'now', () => 0); // nothing stalls
+  let rank = 1;
+  t.mock.method(Math, 'random', () => (rank /= 2)); // a shuffle would reverse the endpoints
+  const server = createServer((_, response) => response.end());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const connect = t.mock.method(net, 'connect', () => net.createConnection(server.address().port, '127.0.0.1'));
+  await using trivet = new Trivet({ [environment]: {} });
+  const survey = t.mock.method(Survey.prototype, 'runIfDue');
+  await trivet.getBytes('key');
+  assert.deepEqual(new Set(connect.mock.calls.map((call) => call.arguments[0])), new Set([7071]));
+  assert.equal(survey.mock.callCount(), 0);
 });
