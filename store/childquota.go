@@ -33,7 +33,9 @@ type childQuota struct {
 	PrefixQuota
 	// usage has the children that hold any counted bytes. It is derived from the keys. It is the zero value in a
 	// reader that needs only the checksum.
-	usage     cow[string, childUsage]
+	usage cow[string, childUsage]
+	// heapBytes is the memory of usage.
+	heapBytes uint64
 	overrides cow[string, uint64]
 	// checksum is the sum of each child's bytes times the hash of its prefix. It is linear, so that the pieces of a
 	// snapshot can be verified separately. overridesSum is the sum of overrideHash.
@@ -97,11 +99,13 @@ func (q *childQuota) add(key string, bytes, evictable uint64) childUsage {
 	u, ok := q.usage.get(prefix)
 	if !ok {
 		u.prefix = strings.Clone(prefix)
+		q.heapBytes += heapBytesOfChild(prefix)
 	}
 	u.bytes += bytes
 	u.evictable += evictable
 	if u.bytes == 0 {
 		q.usage.remove(prefix)
+		q.heapBytes -= heapBytesOfChild(prefix)
 	} else {
 		q.usage.set(u.prefix, u)
 	}
@@ -157,6 +161,13 @@ func (all childQuotas) overrideCount() (n int) {
 		n += q.overrides.len()
 	}
 	return n
+}
+
+func (all childQuotas) heapBytes() (sum uint64) {
+	for _, q := range all {
+		sum += q.heapBytes
+	}
+	return sum
 }
 
 func (all childQuotas) hash() (sum uint64) {
@@ -264,14 +275,13 @@ func tooManyOverrides() *trivetpb.Problem {
 func (st *state) dropIfUnused(q *childQuota) {
 	if q.LimitBytes == 0 && q.overrides.len() == 0 {
 		st.childQuotas = slices.DeleteFunc(st.childQuotas, func(other *childQuota) bool { return other == q })
-		st.recountShared()
 	}
 }
 
 // restartCount forgets the usage of all children, which background work then counts again.
 func (q *childQuota) restartCount() {
 	q.UsedBytes, q.EvictableBytes, q.checksum, q.usage = 0, 0, 0, newCOW[string, childUsage]()
-	q.uncounted, q.unswept = q.Prefix, ""
+	q.heapBytes, q.uncounted, q.unswept = 0, q.Prefix, ""
 }
 
 // recountWithout restarts the counts that may include the entries of an index that is being removed. Subtracting

@@ -58,7 +58,7 @@ func requireChildQuotasSound(t require.TestingT, st *state) {
 			add(d.chain.Key(), d.version, 0, 0)
 		}
 		require.Equal(t, btreeOf(want.usage.m).Values(), btreeOf(q.usage.m).Values())
-		require.Equal(t, []uint64{want.UsedBytes, want.EvictableBytes, want.checksum}, []uint64{q.UsedBytes, q.EvictableBytes, q.checksum})
+		require.Equal(t, []uint64{want.UsedBytes, want.EvictableBytes, want.checksum, want.heapBytes}, []uint64{q.UsedBytes, q.EvictableBytes, q.checksum, q.heapBytes})
 		for _, prefix := range btreeOf(q.usage.m).Keys() {
 			require.False(t, q.child(prefix).hasExcess() && (q.unswept == "" || prefix < q.unswept), "the excess of %q", prefix)
 		}
@@ -214,6 +214,24 @@ func TestAFullChildAffectsNoOther(t *testing.T) {
 	for _, action := range []trivetpb.JobOp_Action{trivetpb.JobOp_NACK, trivetpb.JobOp_ACK} {
 		j := receiveJobs(t, s, 1, 0).Jobs[0]
 		require.Nil(t, try(opCommand(jobOp(action, "q", string(j.Id), string(j.Receipt)))))
+	}
+}
+
+func TestOnlyAQuotaForTheTotalLiftsTheShare(t *testing.T) {
+	const quota = 8000
+	for _, format := range []string{"t/%02d", "t/%02d/k"} { // in no child, and in many
+		s := storeWithQuota(t, quota)
+		flood := func() uint64 {
+			for i := range 30 {
+				require.Nil(t, do(t, s, marked(sizedPut(fmt.Sprintf(format, i), 200))).Problem)
+			}
+			requireSound(t, s, true)
+			return s.Stats().Bytes
+		}
+		require.Nil(t, applyOne(t, s, eachCommand("t/", 400)))
+		require.EqualValues(t, quota/evictableShare, flood(), format)
+		require.Nil(t, applyQuota(t, s, "t/", 5000))
+		require.EqualValues(t, 5000, flood(), format)
 	}
 }
 

@@ -22,7 +22,12 @@ func (v *View) writeChildQuotas(out *recordWriter) {
 }
 
 // childLoad recounts a child quota while a snapshot is read. The goroutine that indexes the keys owns entries.
-type childLoad struct{ keys, entries childCount }
+type childLoad struct {
+	keys, entries childCount
+	// heapBytes is the memory of the children up to last. The keys of a child are adjacent.
+	heapBytes uint64
+	last      string
+}
 
 // childCount counts what the record covers in found, and what a restore keeps in restored, which is nil for other
 // readers.
@@ -52,17 +57,21 @@ func (c childCount) add(key string, bytes, evictable uint64, dropped bool) {
 }
 
 func (in *nonKeyReader) countChildKey(key string, v *keyindex.Version, dropped bool) {
-	for _, load := range in.childLoads {
-		if strings.HasPrefix(key, load.keys.found.Prefix) {
+	for i := range in.childLoads {
+		if load := &in.childLoads[i]; strings.HasPrefix(key, load.keys.found.Prefix) {
 			load.keys.add(key, itemBytes(key, v), evictableBytes(key, v), dropped)
+			if child := load.keys.found.childOf(key); child != "" && child != load.last {
+				load.heapBytes, load.last = load.heapBytes+heapBytesOfChild(child), strings.Clone(child)
+			}
 		}
 	}
 }
 
 func (in *nonKeyReader) countChildEntries(x *index, k loadedKey, held indexed) {
-	for _, load := range in.childLoads {
-		if key, q := k.chain.Key(), load.entries.found; q.Indexes && strings.HasPrefix(key, q.Prefix) {
-			load.entries.add(key, x.entryBytes(key, held), 0, k.dropped)
+	for i := range in.childLoads {
+		entries := in.childLoads[i].entries // another goroutine writes the other fields
+		if key, q := k.chain.Key(), entries.found; q.Indexes && strings.HasPrefix(key, q.Prefix) {
+			entries.add(key, x.entryBytes(key, held), 0, k.dropped)
 		}
 	}
 }
@@ -79,7 +88,7 @@ func (in *nonKeyReader) addChildQuota(q PrefixQuota, m *trivetpb.SnapshotQuota) 
 	added := newChildQuota(q)
 	added.checksum, added.unswept = m.Checksum, unswept
 	in.rest.childQuotas = append(all, added)
-	in.childLoads = append(in.childLoads, childLoad{newChildCount(q, in.keep), newChildCount(q, in.keep)})
+	in.childLoads = append(in.childLoads, childLoad{keys: newChildCount(q, in.keep), entries: newChildCount(q, in.keep)})
 	return ""
 }
 
@@ -108,7 +117,7 @@ func (in *nonKeyReader) verifyChildQuotas() error {
 			return corruptf("the usage of the children of %q does not match their keys", q.Prefix)
 		}
 		if in.keep == keepAll {
-			q.EvictableBytes, q.usage = found.EvictableBytes, found.usage
+			q.EvictableBytes, q.usage, q.heapBytes = found.EvictableBytes, found.usage, found.heapBytes
 		}
 	}
 	return nil
@@ -131,7 +140,8 @@ func (q *childQuota) merge(entries *childQuota) *childQuota {
 	q.checksum += entries.checksum
 	if q.usage.m != nil {
 		btreeOf(entries.usage.m).Scan(func(prefix string, u childUsage) bool {
-			keys, _ := q.usage.get(prefix)
+			keys, hasKeys := q.usage.get(prefix)
+			q.heapBytes += bit(!hasKeys) * heapBytesOfChild(prefix)
 			q.usage.set(prefix, childUsage{prefix, keys.bytes + u.bytes, keys.evictable})
 			return true
 		})

@@ -35,7 +35,7 @@ type scope struct {
 
 var storeScope = scope{ranges: []agetree.Range{{}}, ttls: true, entries: true}
 
-func (st *state) shareScope() scope { return scope{ranges: st.allQuotas().uncovered(), ttls: true} }
+func (st *state) shareScope() scope { return scope{ranges: st.quotas.uncovered(), ttls: true} }
 
 func (q *PrefixQuota) scope() scope {
 	return scope{ranges: []agetree.Range{q.keys()}, entries: q.Indexes}

@@ -77,7 +77,7 @@ func (st *state) removeEvictable(key string, v *keyindex.Version) {
 func (st *state) recountShared() {
 	e := &st.evictables
 	e.shared = agetree.Size{}
-	for _, r := range st.allQuotas().uncovered() {
+	for _, r := range st.quotas.uncovered() {
 		for i := range e.classes {
 			e.shared = e.shared.Plus(e.classes[i].Size(r))
 		}
@@ -102,10 +102,10 @@ func (st *state) unevictable() uint64 {
 // beyond returns by how much used exceeds limit, or 0.
 func beyond(used, limit uint64) uint64 { return used - min(used, limit) }
 
-// covered reports whether the key is under a prefix with a quota of either kind.
+// covered reports whether the key is under a prefix quota. A child quota does not count, because it limits neither
+// the number of children nor the keys that are in none.
 func (st *state) covered(key string) bool {
-	return slices.ContainsFunc(st.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) }) ||
-		slices.ContainsFunc(st.childQuotas, func(q *childQuota) bool { return strings.HasPrefix(key, q.Prefix) })
+	return slices.ContainsFunc(st.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) })
 }
 
 // allQuotas returns the quotas of both kinds, sorted by prefix. A child quota has the limit 0 there, because any of

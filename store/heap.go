@@ -21,11 +21,18 @@ const (
 	// groupHeapBytes is the memory of a job's group membership, and uniqueHeapBytes that of its unique key.
 	groupHeapBytes, uniqueHeapBytes = 256, 96
 	queueHeapBytes                  = 1024
+	// childHeapBytes is the memory of a child's usage, beyond the copy of its prefix.
+	childHeapBytes = 96
 )
 
-// dataHeapBytes estimates the memory of the live data, given the numbers of dated leases and queues.
-func (t *totals) dataHeapBytes(dates, queues int) uint64 {
-	return t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
+func heapBytesOfChild(prefix string) uint64 {
+	return childHeapBytes + uint64(len(prefix)) + padding(len(prefix))
+}
+
+// dataHeapBytes estimates the memory of the live data, given the numbers of dated leases and queues, and the
+// memory of the children that have a quota.
+func (t *totals) dataHeapBytes(dates, queues int, childBytes uint64) uint64 {
+	return childBytes + t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
 		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes +
 		uint64(t.realKeys)*realHeapBytes + uint64(t.evictables)*agetree.NodeBytes
 }
@@ -42,7 +49,7 @@ func (s *Store) HeapBytes() uint64 {
 }
 
 func (st *state) heapBytes() uint64 {
-	return st.totals.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + st.otherHeapBytes(st.leases.len(), &st.totals)
+	return st.totals.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len(), st.childQuotas.heapBytes()) + st.otherHeapBytes(st.leases.len(), &st.totals)
 }
 
 // heapBytes estimates the memory of the state in a verified file.
@@ -56,7 +63,11 @@ func (in *snapshotReader) heapBytes() uint64 {
 			dates++
 		}
 	}
-	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
+	var childBytes uint64
+	for _, load := range in.childLoads {
+		childBytes += load.heapBytes
+	}
+	return t.dataHeapBytes(dates, in.queues, childBytes) + in.rest.otherHeapBytes(in.leaseCount(), &t)
 }
 
 // otherHeapBytes covers leases other than TTLs, cached results, last reads, and the temporary memory for loading

@@ -50,7 +50,7 @@ func (st *state) reserve(t totals) uint64 {
 	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)
 	later := uint64(max(r.maxBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
 	later += uint64(t.evictables) * lastReadHeapBytes * bit(st.settings.Level >= levelReads) // so that no read lowers the quota
-	return t.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + later - st.charged(t)
+	return t.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len(), st.childQuotas.heapBytes()) + later - st.charged(t)
 }
 
 // quota returns the limit of st.charged(t); 0 for none.

@@ -18,6 +18,8 @@ type itemKind struct {
 	name    string
 	indexes []*trivetpb.IndexSpec
 	ops     func(i int, value string) []*trivetpb.Op
+	// each is a prefix with a quota for each child, which only levelChildQuotas and later get.
+	each string
 	// queue is set for jobs that can be received at once.
 	queue func(i int) string
 }
@@ -57,6 +59,9 @@ func itemKinds() []itemKind {
 		}),
 		keys("keys with expires_at", func(key, value string) *trivetpb.Op { return datedPut(key, value, future) }),
 		keys("keys of one lease", func(key, value string) *trivetpb.Op { return leasePut(key, value, sharedLease) }),
+		{name: "a child per key", each: "k/", ops: func(i int, value string) []*trivetpb.Op {
+			return []*trivetpb.Op{putOp(key(i)+value[:min(len(value), 3500)]+"/", value[min(len(value), 3500):])}
+		}},
 		documents("patched documents"),
 		documents("indexed documents", indexSpec("id", "k/", true, "/id"), tags),
 		jobs("jobs", one, func(*trivetpb.EnqueueOp, int) {}),
@@ -78,6 +83,9 @@ func (k itemKind) newStore(t *testing.T, level uint64) *Store {
 	lease := grant(3_600_000)
 	lease.GetLeaseGrant().Id = sharedLease
 	fine(t, s, 0, lease)
+	if k.each != "" && level >= levelChildQuotas {
+		fine(t, s, 0, eachCommand(k.each, 1<<20))
+	}
 	for _, spec := range k.indexes {
 		fine(t, s, 0, createIndex(spec))
 	}
@@ -174,7 +182,7 @@ func TestReservedBytesDependOnlyOnTheState(t *testing.T) {
 		require.Equal(t, want, restored(t, s).Stats().ReservedBytes, "%s, after an undo and in a snapshot", k.name)
 
 		sources := []*Store{s}
-		if k.name != "unique jobs" && k.name != "keys with a real-time TTL" { // level 8 has neither
+		if k.name != "unique jobs" && k.name != "keys with a real-time TTL" && k.each == "" { // level 8 has none of them
 			sources = append(sources, fill(levelReserve-1))
 		}
 		for _, source := range sources {
