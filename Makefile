@@ -138,13 +138,9 @@ availability-sim: ## measure how many requests succeed while one simulated membe
 
 .PHONY: rehearsal
 rehearsal: DURATION = 0
-rehearsal: trivet ## run the manual's procedures on real clusters, including ones that were grown, restored or upgraded before (SEED=1 ROUNDS=1, DURATION=30m for new seeds, CHAIN=matrix for every combination)
+rehearsal: trivet ## run the manual's procedures and an operator's mistakes on real clusters; small disks need root (SEED=1 ROUNDS=1, DURATION=30m for new seeds, CHAIN=matrix for every combination)
 	previous=$$(tools/scripts/previous-release) && $(GO) test -vet=off -count=1 -timeout 0 -v -run TestRehearsal ./jepsen-lite/rehearsal \
 		-binary "$(abspath $(BIN))/trivet" -previous "$$previous" -seed $(SEED) -rounds $(or $(ROUNDS),1) -duration $(DURATION) -chain "$(CHAIN)" $(ARGS)
-
-.PHONY: operator
-operator: rehearsal ## run the rehearsal, then test random membership changes, restores and faults under load; the tests of small disks need root (SEED=1 ROUNDS=1)
-	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: rolling
 rolling: ## test rolling restarts under load (ROUNDS=5; BINARY_OLD=… BINARY_NEW=… to test an upgrade; ORDER=leader-first or leader-last)

@@ -90,12 +90,7 @@ func (s *site) returnAfterRecovery() {
 
 // damageLeadersSnapshot corrupts or deletes the snapshot that a returning follower needs.
 func (s *site) damageLeadersSnapshot() {
-	for _, m := range s.members {
-		if m.snapshotBytes != "2MiB" {
-			m.snapshotBytes = "2MiB"
-			s.restart(m)
-		}
-	}
+	s.setSnapshotBytes("2MiB", s.members...)
 	follower := pick(s.rnd, s.except(s.leadingMember()))
 	s.stop(follower)
 	// The leader keeps the log of a few snapshots for a follower that is behind.
@@ -109,15 +104,14 @@ func (s *site) damageLeadersSnapshot() {
 	corrupt, files := s.oneIn(2), s.snapshotsOf(s.leadingMember())
 	require.NotEmpty(s.t, files)
 	for _, file := range files {
-		data, err := os.ReadFile(s.path(file))
-		if !corrupt || os.IsNotExist(err) { // a newer snapshot may have replaced it
+		if !corrupt {
 			s.delete(file)
 			continue
 		}
-		require.NoError(s.t, err)
 		s.note("corrupt %s", file)
-		data[len(data)/2] ^= 0xff
-		require.NoError(s.t, os.WriteFile(s.path(file), data, 0o600))
+		if err := flipAByte(s.path(file)); !os.IsNotExist(err) { // a newer snapshot may have replaced it
+			require.NoError(s.t, err)
+		}
 	}
 	s.start(follower)
 	s.check()

@@ -69,22 +69,22 @@ func (s *site) exportJobs() {
 	check()
 }
 
-// startBackup returns once the target has a snapshot of the cluster.
-func (s *site) startBackup(target string) (stop func()) {
+func (s *site) spawnBackup(binary, target string, options ...string) *cluster.Process {
 	env := []string{"TRIVET_ENDPOINTS=" + list(s.members, ",", (*machine).url)}
 	if s.secured {
 		env = append(env, "TRIVET_CERTS=certs/admin")
 	}
 	log := fmt.Sprint("backup", len(s.journal), ".log")
-	process, err := cluster.StartProcess(s.command(s.binary, runBackup.with("/mnt/backups", target).plus("--every", "1s"), env...), s.path(log))
+	process, err := cluster.StartProcess(s.command(binary, runBackup.with("/mnt/backups", target).plus("--every", "1s").plus(options...), env...), s.path(log))
 	require.NoError(s.t, err)
 	s.t.Cleanup(process.Kill)
-	s.await(func() error {
-		if text := s.read(log); !strings.Contains(text, "verified the snapshot") {
-			return fmt.Errorf("the backup has no snapshot:\n%s", text)
-		}
-		return nil
-	})
+	return process
+}
+
+// startBackup returns once the target has a snapshot of the cluster.
+func (s *site) startBackup(target string) (stop func()) {
+	process := s.spawnBackup(s.binary, target)
+	s.awaitOutput(process, "verified the snapshot")
 	return func() { require.NoError(s.t, process.Stop(s.t.Context(), syscall.SIGTERM)) }
 }
 

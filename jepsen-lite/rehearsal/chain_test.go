@@ -20,7 +20,7 @@ var (
 	seed     = flag.Uint64("seed", 1, "first seed")
 	rounds   = flag.Int("rounds", 1, "number of seeds")
 	duration = flag.Duration("duration", 0, "run fresh seeds for this long")
-	given    = flag.String("chain", "", "an origin and procedures, separated by commas, or `matrix` for every pair of them (default: drawn from the seed)")
+	given    = flag.String("chain", "", "an origin and procedures, separated by commas, `matrix` for every pair of them, or live for all mistakes (default: drawn from the seed)")
 )
 
 // An origin is a number of initial members, and the procedure that gives them a past.
@@ -112,6 +112,13 @@ func drawChain(seed uint64) chain {
 	return c
 }
 
+// drawLiveChain has every mistake in a random order. Consecutive seeds alternate between the endings.
+func drawLiveChain(seed uint64) chain {
+	steps := names(mistakes)
+	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	return slices.Concat(chain{live}, steps, chain{[]string{"full-quota", "full-disk"}[seed%2]})
+}
+
 // regressions has found a replacement that elected itself, one that trusted nobody, and two ways to lose the CA key.
 var regressions = chain{"recovered", "replace-first", "replace-all", "replica", "recover-replica"}
 
@@ -121,7 +128,7 @@ func chainsOf(seed uint64, first bool) (chains []chain) {
 		if first {
 			chains = []chain{regressions}
 		}
-		return append(chains, drawChain(seed))
+		return append(chains, drawLiveChain(seed), drawChain(seed))
 	case "matrix":
 		for _, origin := range names(origins) {
 			for _, name := range names(procedures) {
@@ -131,13 +138,15 @@ func chainsOf(seed uint64, first bool) (chains []chain) {
 			}
 		}
 		return chains
+	case live:
+		return []chain{drawLiveChain(seed)}
 	}
 	return []chain{strings.Split(*given, ",")}
 }
 
 func TestRehearsal(t *testing.T) {
 	if *binary == "" || runtime.GOOS != "linux" {
-		t.Skip("needs Linux and prebuilt binaries; make operator runs it")
+		t.Skip("needs Linux and prebuilt binaries; make rehearsal runs it")
 	}
 	first, end := *seed, time.Now().Add(*duration)
 	if *duration > 0 {
@@ -158,14 +167,18 @@ func TestRehearsal(t *testing.T) {
 func (c chain) String() string { return strings.Join(c, ",") }
 
 func (c chain) rehearse(t *testing.T, seed uint64) {
-	require.Contains(t, names(origins), c[0])
-	require.Subset(t, names(procedures), c.steps())
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("to repeat: make rehearsal SEED=%d CHAIN=%s", seed, c)
 		}
 	})
 	s := newSite(t, fmt.Sprint(seed, c))
+	if c[0] == live {
+		s.rehearseLive(c.steps())
+		return
+	}
+	require.Contains(t, names(origins), c[0])
+	require.Subset(t, names(procedures), c.steps())
 	s.secured = !slices.Contains(c.steps(), "secure")
 	if slices.Contains(c.steps(), "upgrade") {
 		require.NotEmpty(t, *previous, "an upgrade needs -previous")

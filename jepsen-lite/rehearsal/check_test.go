@@ -12,6 +12,10 @@ import (
 // settle ends a step: it checks the cluster, and writes.
 func (s *site) settle() {
 	s.check()
+	if s.service != nil {
+		s.awaitWrites(10) // each step replays the archive, so its log must stay short
+		return
+	}
 	s.fill()
 }
 
@@ -87,16 +91,21 @@ func (s *site) agreement() error {
 
 // checkValues returns the acknowledged values, having read them from m. Only a failed read is retried, never a wrong one.
 func (s *site) checkValues(m *machine) map[string]string {
-	want := s.clients.acknowledged()
-	var got map[string]string
+	want, _ := s.readChecked(m)
+	return want
+}
+
+// readChecked is like checkValues, and also returns all that m has.
+func (s *site) readChecked(m *machine) (want, got map[string]string) {
+	want = s.clients.acknowledged()
 	s.await(func() (err error) {
 		got, err = s.clients.readAll(m.url())
 		return err
 	})
 	for key, value := range want {
 		if got[key] != value {
-			require.FailNow(s.t, "an acknowledged write is lost", "%s returns %.40q for %s, and has %d keys; %d were acknowledged", m.id, got[key], key, len(got), len(want))
+			require.FailNow(s.t, "an acknowledged write is lost, or a lost one is back", "%s returns %.40q for %s, and has %d keys; %d were acknowledged", m.id, got[key], key, len(got), len(want))
 		}
 	}
-	return want
+	return want, got
 }

@@ -31,7 +31,8 @@ type clients struct {
 	lastKey     atomic.Uint64
 
 	mu       sync.Mutex
-	values   map[string]string
+	values   map[string]string // empty for a key that must be absent
+	rewinds  int
 	revision uint64 // the highest that was acknowledged, in this cluster or one before it
 }
 
@@ -150,7 +151,22 @@ func (c *clients) acknowledged() map[string]string {
 func (c *clients) rewind(values map[string]string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.values = values
+	c.values = maps.Clone(values)
+	c.rewinds++
+}
+
+// beginWrite returns the function that records a key whose value is the key itself, unless a rewind may have lost it.
+func (c *clients) beginWrite() (acknowledge func(key string)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	rewinds := c.rewinds
+	return func(key string) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.rewinds == rewinds {
+			c.values[key] = key
+		}
+	}
 }
 
 // readAll returns a member's values by a linearizable read.
@@ -173,7 +189,7 @@ func (c *clients) readAll(member string) (map[string]string, error) {
 	}
 }
 
-// expect adds values that were imported.
+// expect adds values that were imported or read.
 func (c *clients) expect(values map[string]string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -80,8 +80,12 @@ func (s *site) install(id, host string) *machine {
 	m := &machine{
 		id: id, host: host, port: s.port, dir: fmt.Sprint("m", s.dirs), role: "voter",
 		binary: s.binary, secured: s.secured, env: s.env, snapshotBytes: s.snapshotBytes,
+		first: s.first, join: s.joinURLs, options: s.options,
 	}
 	require.NoError(s.t, os.Mkdir(s.path(m.dir), 0o700))
+	if s.smallDisks {
+		require.NoError(s.t, s.mountSmallDisk(s.path(m.dir)))
+	}
 	s.t.Cleanup(func() {
 		if s.t.Failed() && m.process != nil {
 			s.t.Logf("the log of %s in %s ends:\n%s", m.id, m.dir, m.process.LogTail())
@@ -144,6 +148,28 @@ func (s *site) lose(machines ...*machine) {
 	s.kill(machines...)
 	for _, m := range machines {
 		s.delete(m.data())
+	}
+}
+
+// copyVolume copies a member's directory to "volume", either stopped or frozen as for a volume snapshot.
+func (s *site) copyVolume(m *machine) {
+	if s.oneIn(2) {
+		require.NoError(s.t, m.process.Signal(syscall.SIGSTOP))
+		s.copy(m.data(), "volume")
+		require.NoError(s.t, m.process.Signal(syscall.SIGCONT))
+		return
+	}
+	s.stop(m)
+	s.copy(m.data(), "volume")
+	s.start(m)
+}
+
+func (s *site) setSnapshotBytes(value string, machines ...*machine) {
+	for _, m := range machines {
+		if m.snapshotBytes != value {
+			m.snapshotBytes = value
+			s.restart(m)
+		}
 	}
 }
 

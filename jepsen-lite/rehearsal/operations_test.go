@@ -1,8 +1,8 @@
 package rehearsal
 
 import (
+	"cmp"
 	"fmt"
-	"strings"
 	"time"
 )
 
@@ -56,7 +56,7 @@ func (s *site) issueJoinToken(m *machine) {
 // join starts new members, and sometimes kills and restarts one as it joins.
 func (s *site) join(machines ...*machine) {
 	for _, m := range machines {
-		m.join = list(s.shuffled(), ",", (*machine).url)
+		m.join = cmp.Or(s.joinURLs, list(s.shuffled(), ",", (*machine).url))
 	}
 	s.members = append(s.members, machines...)
 	s.start(machines...)
@@ -203,12 +203,7 @@ func (s *site) promoteReplica() {
 	s.retry(s.interrupted(clusterDemote.with("ID", voter.id)))
 	replica.role, voter.role = "voter", "replica"
 	if s.secured {
-		s.await(func() error {
-			if !strings.Contains(replica.process.Output(), "has no ca.key") {
-				return fmt.Errorf("%s does not warn that it lacks the CA key", replica.id)
-			}
-			return nil
-		})
+		s.awaitOutput(replica.process, "has no ca.key")
 		s.copyCAKey(replica)
 	}
 	s.restart(replica)

@@ -85,10 +85,7 @@ func (s *site) recoverFromReplica() {
 // crashAtEntry imitates a panic of all members. It returns one of them, and an entry that is in its log but not in a snapshot.
 func (s *site) crashAtEntry() (m *machine, entry string) {
 	m = pick(s.rnd, s.members)
-	if m.snapshotBytes != "auto" {
-		m.snapshotBytes = "auto"
-		s.restart(m)
-	}
+	s.setSnapshotBytes("auto", m)
 	before := s.checkValues(m)
 	var status struct {
 		Applied uint64 `json:"applied_index"`
@@ -130,9 +127,7 @@ func (s *site) exportKeys() {
 func (s *site) rollBackAll() {
 	m := pick(s.rnd, s.members)
 	copied, lost := s.checkValues(m), s.except(m)
-	s.stop(m)
-	s.copy(m.data(), "volume")
-	s.start(m)
+	s.copyVolume(m)
 	s.settle()
 	s.lose(s.members...)
 	s.clients.rewind(copied)

@@ -40,6 +40,15 @@ type site struct {
 	secured       bool
 	env           []string
 	snapshotBytes string
+
+	// Only a live chain has these.
+	first, joinURLs string   // --initial-cluster and --join of every machine
+	options         []string // of every machine
+	smallDisks      bool
+	clusters        []string // every cluster ID so far; the last one is current
+	service         *service
+	archiver        *cluster.Process
+	restored        []restoredFile
 }
 
 func newSite(t *testing.T, seed string) *site {
@@ -137,6 +146,15 @@ func (s *site) await(f func() error) {
 			return
 		}
 	}
+}
+
+func (s *site) awaitOutput(p *cluster.Process, text string) {
+	s.await(func() error {
+		if !strings.Contains(p.Output(), text) {
+			return fmt.Errorf("the log lacks %q:\n%s", text, p.LogTail())
+		}
+		return nil
+	})
 }
 
 func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
