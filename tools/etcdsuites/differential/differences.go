@@ -12,8 +12,8 @@ import (
 
 // A Difference is an intentional deviation from etcd's behavior.
 type Difference struct {
-	// Etcd and Trivet describe each system's behavior, and Why gives the reason.
-	// They form a table row in docs/reference/etcd-compatibility.md.
+	// Etcd and Trivet describe each system's behavior, and form a table row in
+	// docs/reference/etcd-compatibility.md. Why gives the reason, for maintainers.
 	Etcd, Trivet, Why string
 
 	// shown is a sequence whose last step alone is answered differently, by Trivet with an
@@ -126,7 +126,7 @@ var keyDifferences = []Difference{
 	{
 		Etcd:   "A leader change resets every TTL",
 		Trivet: "TTLs are not reset",
-		Why:    "Leases expire by the [replicated clock](../design/time.md)",
+		Why:    "Leases expire by the replicated clock",
 	},
 }
 
@@ -172,7 +172,7 @@ var operationDifferences = []Difference{
 	{
 		Etcd:   "`Status` reports the server's version",
 		Trivet: "It always reports 3.6.0",
-		Why:    "Clients [enable features by version](../design/etcd.md)",
+		Why:    "Clients enable features by version",
 		shown:  []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
 	},
 	{

@@ -273,9 +273,9 @@ func TestDifferencesAreDocumented(t *testing.T) {
 		{"Watches", watchDifferences},
 		{"Operation", operationDifferences},
 	} {
-		want += "### " + topic.heading + "\n\n| etcd | Trivet | Reason |\n| --- | --- | --- |\n"
+		want += "### " + topic.heading + "\n\n| etcd | Trivet |\n| --- | --- |\n"
 		for _, d := range topic.differences {
-			want += fmt.Sprintf("| %s | %s | %s |\n", d.Etcd, d.Trivet, d.Why)
+			want += fmt.Sprintf("| %s | %s |\n", d.Etcd, d.Trivet)
 		}
 		want += "\n"
 		rows += len(topic.differences)
