@@ -125,10 +125,11 @@ var regressions = chain{"recovered", "replace-first", "replace-all", "replica", 
 func chainsOf(seed uint64, first bool) (chains []chain) {
 	switch *given {
 	case "":
+		chains = []chain{drawLiveChain(seed)} // the longest should start first
 		if first {
-			chains = []chain{regressions}
+			chains = append(chains, regressions)
 		}
-		return append(chains, drawLiveChain(seed), drawChain(seed))
+		return append(chains, drawChain(seed))
 	case "matrix":
 		for _, origin := range names(origins) {
 			for _, name := range names(procedures) {
