@@ -13,7 +13,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// number is the release that this source is, or will become. docs/upgrade.md lists all of them.
+// number is the release that this source is, or will become. docs/design/compatibility.md lists all of them.
 const number = "0.11"
 
 // release overrides the version, if it is set by -ldflags "-X main.release=v1.2.3".

@@ -56,7 +56,7 @@ func TestDocsAndPackagesListTheCurrentRelease(t *testing.T) {
 		require.NoError(t, err)
 		return string(text)
 	}
-	table, changelog := read("docs/upgrade.md"), read("CHANGELOG.md")
+	table, changelog := read("docs/design/compatibility.md"), read("CHANGELOG.md")
 	for commit := range strings.FieldsSeq(read("tools/scripts/compat/released")) {
 		require.Regexp(t, `(?m)^\| \d+\.\d+ \| .`+commit+`. \| \d+ \|$`, table)
 	}
