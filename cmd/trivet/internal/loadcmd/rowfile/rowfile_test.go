@@ -243,7 +243,10 @@ func TestFieldsNamedLikeTheBase64ColumnsLoadWhole(t *testing.T) {
 }
 
 func TestOnlyAKeyColumnOfWholeNumbersIsTakenForFloats(t *testing.T) {
-	for ids, refused := range map[string]bool{"7.0": true, "6 7.0": true, "-1.0 7.0": true, "6 7": false, "6.9 7.0": false, "7.0 ann": false} {
+	for ids, refused := range map[string]bool{
+		"7.0": true, "6 7.0": true, "-1.0 7.0": true, "6.0 7.0 nan": true, "6.0 7.0 1e+16": true,
+		"6 7": false, "6.9 7.0": false, "6.0 6.9 7.0": false, "7.0 ann": false, "6.0 7.0 ann bob": false,
+	} {
 		csv, json := "id\n", ""
 		for id := range strings.FieldsSeq(ids) {
 			csv, json = csv+id+"\n", json+`{"id":"`+id+`"}`+"\n"
