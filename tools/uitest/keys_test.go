@@ -134,7 +134,7 @@ func TestKeyboardAlone(t *testing.T) {
 	p.until(`document.querySelector('.row.folder')`)
 	// KeyEvent sends the character even if the page has refused the key, so "/" would be in the box too.
 	p.do(chromedp.Focus(chromedp.CSS("#find")), chromedp.KeyEvent("board/"))
-	p.until(`document.querySelector('.sum').textContent.startsWith('1 key')`)
+	p.until(`document.querySelector('.sum').textContent.startsWith('1 key') && ` + rowNames + ` === 'x/'`) // an earlier listing can have one key too
 	c.loseLeader()
 	p.do(chromedp.KeyEvent("\r"))
 	p.until(`document.activeElement.role === 'tree'`)

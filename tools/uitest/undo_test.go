@@ -55,7 +55,7 @@ func undoTheDrainOfAStoppingInstance(c *cluster) {
 	p.afterResponse("DELETE", `await real(url, { ...o, method: 'POST' })`)
 	p.press("Undo drain")
 	p.says("was not undone", "stopping")
-	require.Regexp(c.t, `^127.0.0.1:9001\s+drain\w+\W+weight 7`, eval[string](p, `document.querySelector('.instance h2').textContent`))
+	p.until(`/^127.0.0.1:9001\s+drain\w+\W+weight 7/.test(document.querySelector('.instance h2').textContent)`)
 	p.shoot("undo-drain")
 }
 
