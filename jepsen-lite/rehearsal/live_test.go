@@ -97,11 +97,14 @@ func (s *site) replaceCluster(values map[string]string) {
 	}
 }
 
-// wipe restarts a member with an empty directory. The operator may forget to remove it first.
+// wipe restarts a member with an empty directory. The operator may forget to remove it first, but only once in a chain,
+// because the member then waits ten seconds before it replaces its predecessor.
 func (s *site) wipe(m *machine) {
 	s.lose(m)
-	if s.members = s.except(m); s.oneIn(2) {
+	if s.members = s.except(m); s.oneIn(2) || s.forgotRemoval {
 		s.remove(m)
+	} else {
+		s.forgotRemoval = true
 	}
 	s.join(s.reinstall(m))
 }

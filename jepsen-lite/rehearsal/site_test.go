@@ -45,6 +45,7 @@ type site struct {
 	first, joinURLs string   // --initial-cluster and --join of every machine
 	options         []string // of every machine
 	smallDisks      bool
+	forgotRemoval   bool
 	clusters        []string // every cluster ID so far; the last one is current
 	service         *service
 	archiver        *cluster.Process
