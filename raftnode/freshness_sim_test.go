@@ -168,6 +168,23 @@ func TestSimRestartedMemberHasNoFreshnessProof(t *testing.T) {
 	})
 }
 
+// The leader's confirmation proves nothing about a member that has not applied the confirmed index yet.
+func TestSimAReadThatGivesUpBeforeItsIndexLeavesNoProof(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader, f := s.leader(), s.followers()[0]
+		s.converge()
+		defer s.hangDisk(f.ID())()
+		for range 2 { // a follower can apply the entry that it is still syncing, but not the next
+			require.Nil(t, simPut(leader, "k", "v", time.Second))
+			time.Sleep(60 * time.Millisecond) // virtual: any earlier proof gets too old
+		}
+		for _, c := range []Consistency{Linearizable, Bounded} {
+			_, err := f.AwaitRead(s.deadlineIn(40*time.Millisecond), ReadOptions{Consistency: c, MaxStaleness: 100 * time.Millisecond})
+			require.Error(t, err, "a %v read", c)
+		}
+	})
+}
+
 // A proof grows older while a read waits for its revision.
 func TestSimStalenessIsCheckedAfterWaitingForTheRevision(t *testing.T) {
 	for _, c := range []Consistency{Bounded, Session} {
