@@ -61,11 +61,19 @@ func (r *search) recoveryLimit() time.Duration {
 func (r *search) requireRecovery() {
 	struck, limit := time.Now(), r.recoveryLimit()
 	steady := r.scaled(oneOf(r.rnd, steadyTime, steadyTime, steadyTime, recoveryTime+steadyTime))
+	var slowSuccessors []string
+	if victims := r.struckBefore(); r.fault == "slow link" && slices.Contains(victims, r.ledAtStrike) {
+		slowSuccessors = slices.DeleteFunc(victims, func(id string) bool { return id == r.ledAtStrike })
+	}
 	var applied []uint64                                                                            // the highest index at each check
 	for lastFailure := struck; time.Since(lastFailure) < steady; time.Sleep(r.scaled(checkEvery)) { // virtual
 		began, highest := time.Now(), uint64(0)
 		for _, n := range r.up() {
 			highest = max(highest, n.store.Index())
+			// A member finds out that its link is slow only while it leads, so a slow successor takes as long again.
+			if slices.Contains(slowSuccessors, n.ID()) && n.proposer.Leading() != nil {
+				struck, slowSuccessors = began, nil
+			}
 		}
 		applied = append(applied, highest)
 		if failures := r.check(applied[max(0, len(applied)-4)]); len(failures) > 0 {
