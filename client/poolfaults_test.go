@@ -14,7 +14,8 @@ import (
 	"trivet/trivettest"
 )
 
-// If the response to a rejoin is lost, the instance does not mistake its own entry for another process.
+// If the response to a rejoin is lost, the instance does not mistake its own entry for another process, even if
+// its next attempts reach no member.
 func TestRejoinSurvivesALostResponse(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -24,16 +25,23 @@ func TestRejoinSurvivesALostResponse(t *testing.T) {
 		other := open(t, cluster.Config())
 		p := pool(t, other, client.PoolSettings{Partitions: 4, TTL: time.Minute, Handover: 3 * time.Second})
 		one := joined(t, c.Pool("b"), 1)
-		lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("PUT /v1/pools/b/instances/"))
+		// The first of these requests is the renewal that finds the instance removed.
+		cluster.Fail(trivettest.AnyMember, trivettest.Delay(time.Millisecond), trivettest.To("PUT /v1/pools/b/instances/"))
+		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("PUT /v1/pools/b/instances/"), trivettest.Times(100))
 		require.NoError(t, p.Remove(ctx, one.ID()))
-		<-lost
+		time.Sleep(500 * time.Millisecond) // virtual time
+		status, err := p.Describe(ctx)
+		require.NoError(t, err)
+		require.Len(t, status.Instances, 1, "the rejoin was applied")
+		require.Zero(t, one.Token(), "its response was lost")
 		g.close()
+		cluster.Heal()
 		time.Sleep(10 * time.Second) // virtual time
 		g.open()
 		time.Sleep(10 * time.Second) // virtual time
 		require.NoError(t, one.Context().Err())
 		require.Equal(t, []int{4}, owners(t, partitionKeys(4), one))
-		status, err := p.Describe(ctx)
+		status, err = p.Describe(ctx)
 		require.NoError(t, err)
 		require.Equal(t, one.Token(), status.Instances[0].Token)
 	})

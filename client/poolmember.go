@@ -220,11 +220,13 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout 
 // join joins the pool. If the previous join's outcome is unknown, it retries with the same idempotency key. The
 // first request may have been applied, so the TTL counts from its send time.
 func (m *PoolMember) join(ctx context.Context) error {
-	if m.joinKey == "" {
+	inDoubt := m.joinKey != ""
+	if !inDoubt {
 		m.joinKey, m.joinSent = randomKey(), time.Now()
 	}
 	doc, err := m.putInstance(ctx, 0, 0)
-	if err != nil && errors.Is(err, ErrUnknown) {
+	// A retry that the cluster has not served says nothing about the earlier request.
+	if e, ok := errors.AsType[*Error](err); ok && (e.Outcome == Unknown || inDoubt && e.Retryable) {
 		return err
 	}
 	m.joinKey = ""
