@@ -19,6 +19,11 @@ import (
 func TestRejoinSurvivesALostResponse(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	t.Run("the entry stays", func(t *testing.T) { rejoinWithALostResponse(t, false) })
+	t.Run("the entry ends meanwhile", func(t *testing.T) { rejoinWithALostResponse(t, true) })
+}
+
+func rejoinWithALostResponse(t *testing.T, entryEnds bool) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
 		c, g := gated(t, cluster)
@@ -37,6 +42,9 @@ func TestRejoinSurvivesALostResponse(t *testing.T) {
 		g.close()
 		cluster.Heal()
 		time.Sleep(10 * time.Second) // virtual time
+		if entryEnds {
+			require.NoError(t, p.Remove(ctx, one.ID()))
+		}
 		g.open()
 		time.Sleep(10 * time.Second) // virtual time
 		require.NoError(t, one.Context().Err())

@@ -225,8 +225,9 @@ func (m *PoolMember) join(ctx context.Context) error {
 		m.joinKey, m.joinSent = randomKey(), time.Now()
 	}
 	doc, err := m.putInstance(ctx, 0, 0)
-	// A retry that the cluster has not served says nothing about the earlier request.
-	if e, ok := errors.AsType[*Error](err); ok && (e.Outcome == Unknown || inDoubt && e.Retryable) {
+	// A retry that the cluster has not served says nothing about the earlier request. ErrPoolNotFound settles it,
+	// whatever its outcome: an entry that it made has ended.
+	if e, ok := errors.AsType[*Error](err); ok && !e.Is(ErrPoolNotFound) && (e.Outcome == Unknown || inDoubt && e.Retryable) {
 		return err
 	}
 	m.joinKey = ""
