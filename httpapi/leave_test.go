@@ -98,15 +98,19 @@ func TestImpairedMemberClosesConnectionsAfterAResponseUnlessJustOpened(t *testin
 	for _, row := range []struct {
 		impaired bool
 		age      time.Duration
+		headers  []string
 		closes   bool
-	}{{false, time.Hour, false}, {true, 0, false}, {true, time.Second, true}} {
+	}{
+		{false, time.Hour, nil, false}, {true, 0, nil, false}, {true, time.Second, nil, true},
+		{true, time.Second, []string{"Sec-Fetch-Site: same-origin"}, false}, // a browser may be loading the web UI
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := openVirtualDoor(t, newSoloNode(), Config{HeaderTimeout: 2 * time.Hour})
 			d.node.impaired.Store(row.impaired)
 			c := d.dial()
 			require.NoError(t, c.SetDeadline(time.Time{}))
 			time.Sleep(row.age)
-			c.send(head("GET", "/livez"))
+			c.send(head("GET", "/livez", row.headers...))
 			require.Equal(t, row.closes, c.receiveFinal())
 		})
 	}

@@ -27,8 +27,9 @@ func (c *call) writeHead(status int) {
 		c.set("Connection", "close")
 		c.set("Trivet-Stopping", "true")
 	}
-	if c.conn != nil && c.srv.node.Impaired() && c.conn.Age() >= impairedConnLife {
-		// Behind a TCP balancer, only a new connection can reach another member.
+	if c.conn != nil && c.srv.node.Impaired() && c.conn.Age() >= impairedConnLife && c.r.Header.Get("Sec-Fetch-Site") == "" {
+		// Behind a TCP balancer, only a new connection can reach another member. A browser keeps its connection,
+		// because over HTTP/2 it can fail the scripts that it is loading, which leaves the web UI blank.
 		c.set("Connection", "close")
 	}
 	if c.conn != nil && c.conn.Ambiguous() {
