@@ -5,7 +5,7 @@ plugins:
   - local: ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12"]
     out: .
     opt: paths=source_relative
-  - local: ["go", "run", "github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto@v0.6.1"]
+  - local: ["go", "run", "github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto@v0.6.2"]
     out: .
     opt:
       - paths=source_relative
