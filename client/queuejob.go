@@ -45,6 +45,9 @@ type Job struct {
 	mu sync.Mutex
 	// unresolved is the error of a Done whose outcome is unknown.
 	unresolved error
+	// unresolvable is the error of a Done whose session expired before its outcome was known. A later
+	// ErrJobLost may be the effect of that Done.
+	unresolvable error
 }
 
 var errAbandoned = errors.New("the job is no longer extended")
@@ -140,6 +143,10 @@ func (j *Job) Err() error {
 // ctx is done, the client stops extending the job. Done may then be called again with the same operations, and
 // first resolves an attempt that failed with [ErrUnknown]. Within [Queue.Work], Done performs these retries
 // itself, and like [Lock.Unlock] it works even if ctx has ended.
+//
+// If an attempt's session expires and a retry does not find the job still in flight, that attempt may have been
+// applied. Done then returns [ErrSessionExpired], which matches ErrUnknown and cannot be resolved. Check for
+// ErrUnknown before ErrJobLost: an error also matches the cause of ctx, which Work cancels with ErrJobLost.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	if j.retrying == nil {
 		return j.acknowledge(ctx, ops)
@@ -155,6 +162,9 @@ func (j *Job) acknowledge(ctx context.Context, ops []Op) error {
 		return nil
 	}
 	err := j.persist(ctx, func() error { return j.commit(ctx, ops) })
+	if err != nil && j.unresolvable != nil {
+		err = j.unresolvable
+	}
 	switch {
 	case err == nil:
 		j.finish()
@@ -173,8 +183,8 @@ func (j *Job) persist(ctx context.Context, end func() error) error {
 			!j.q.c.retryPause(ctx, round, 0) {
 			return err
 		}
-		if errors.Is(err, ErrSessionExpired) {
-			j.unresolved = nil
+		if errors.Is(err, ErrSessionExpired) && j.unresolved != nil {
+			j.unresolved, j.unresolvable = nil, err
 		}
 	}
 }
@@ -193,6 +203,8 @@ func (j *Job) commit(ctx context.Context, ops []Op) (err error) {
 	_, err = j.q.c.Txn().Then(j.OpDone()).Then(ops...).Commit(ctx)
 	if errors.Is(err, ErrUnknown) {
 		j.unresolved = err
+	} else if e, ok := err.(*Error); ok && cachedErrorCodes[e.Code] && e.Code != codeJobLost {
+		j.unresolvable = nil // the acknowledgment precedes the rejected operation, so the job is still in flight
 	}
 	return err
 }
@@ -260,9 +272,23 @@ func (j *Job) release(ctx context.Context, n nack) error {
 		return j.lostError("job is already done")
 	}
 	j.abandoned.Store(true)
-	err := j.persist(ctx, func() error { return j.q.nack(ctx, j.id, j.receipt, n, &noParams) })
-	if err == nil {
+	var unknown *Error
+	err := j.persist(ctx, func() error {
+		err := j.q.nack(ctx, j.id, j.receipt, n, &noParams)
+		if e, ok := err.(*Error); ok && unknown == nil && e.Outcome == Unknown {
+			unknown = e
+		}
+		return err
+	})
+	switch {
+	case err == nil:
 		j.end()
+	case unknown != nil && err != unknown:
+		// The failure of a retry may be the effect of an earlier attempt. Each attempt is a separate write, so
+		// resolving one of them would not give the call's outcome.
+		e := *unknown
+		e.ticket = nil
+		return &e
 	}
 	return err
 }

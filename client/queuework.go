@@ -315,7 +315,8 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	}
 	freeClaimed()
 	if err == nil {
-		if err = job.acknowledge(w.ending, nil); errors.Is(err, ErrJobLost) && job.group != "" {
+		err = job.acknowledge(w.ending, nil)
+		if (errors.Is(err, ErrJobLost) || errors.Is(err, ErrSessionExpired)) && job.group != "" {
 			_ = w.q.nack(w.ending, job.id, job.receipt, nack{refund: true}, &noParams) // a deleted job blocks its group until it is nacked
 		}
 	} else {
