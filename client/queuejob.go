@@ -145,13 +145,24 @@ func (j *Job) Err() error {
 // itself, and like [Lock.Unlock] it works even if ctx has ended.
 //
 // If an attempt's session expires and a retry does not find the job still in flight, that attempt may have been
-// applied. Done then returns [ErrSessionExpired], which matches ErrUnknown and cannot be resolved. Check for
-// ErrUnknown before ErrJobLost: an error also matches the cause of ctx, which Work cancels with ErrJobLost.
+// applied. Done then returns [ErrSessionExpired], which matches ErrUnknown and cannot be resolved.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	if j.retrying == nil {
-		return j.acknowledge(ctx, ops)
+		return withoutLostCause(j.acknowledge(ctx, ops))
 	}
-	return j.q.c.release(ctx, func(ctx context.Context) error { return j.acknowledge(ctx, ops) })
+	return withoutLostCause(j.q.c.release(ctx, func(ctx context.Context) error { return j.acknowledge(ctx, ops) }))
+}
+
+// withoutLostCause keeps an unknown outcome from matching ErrJobLost, which tells the caller of Done or Release
+// that nothing was written. An error matches the cause of its context, and Work cancels a handler with ErrJobLost.
+func withoutLostCause(err error) error {
+	e, ok := err.(*Error)
+	if !ok || e.Outcome != Unknown {
+		return err
+	}
+	stripped := *e
+	stripped.causes = slices.DeleteFunc(slices.Clone(e.causes), func(cause error) bool { return errors.Is(cause, ErrJobLost) })
+	return &stripped
 }
 
 // acknowledge is Done for a context that already includes any grace period.
@@ -261,7 +272,7 @@ func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration, opts ...Rel
 	if e := n.check(j.q.jobName(j.id)); e != nil {
 		return e
 	}
-	return j.q.c.release(ctx, func(ctx context.Context) error { return j.release(ctx, n) })
+	return withoutLostCause(j.q.c.release(ctx, func(ctx context.Context) error { return j.release(ctx, n) }))
 }
 
 // release is ReleaseAfter for a context that already includes a grace period.

@@ -87,7 +87,8 @@ func TestEndingAJobReportsAnUnknownOutcomeIfItsSessionExpires(t *testing.T) {
 	}
 }
 
-// The handler's context is canceled with ErrJobLost during Done, so the error may also match that cause.
+// The handler's context is canceled with ErrJobLost during Done. The error must not match that cause, which
+// would mean that nothing was written.
 func TestJobDoneReportsAnUnknownOutcomeIfTheJobIsLostMeanwhile(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		o := workThroughOutage(t, cluster, trivettest.LoseAnswer(), false, func(ctx context.Context, _ *client.Client, job *client.Job) error {
@@ -95,7 +96,19 @@ func TestJobDoneReportsAnUnknownOutcomeIfTheJobIsLostMeanwhile(t *testing.T) {
 		}, client.Visibility(30*time.Second))
 		require.Equal(t, []string{"first", "next"}, o.runs)
 		require.Equal(t, "1", string(mustGet(t, c, "results").Value))
-		requireError(t, o.err, client.Unknown)
+		requireError(t, o.err, client.Unknown, context.Canceled)
+		require.NotErrorIs(t, o.err, client.ErrJobLost)
+	})
+}
+
+func TestJobReleaseReportsAnUnknownOutcomeIfTheJobIsLostMeanwhile(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		o := workThroughOutage(t, cluster, trivettest.LoseAnswer(), false, func(ctx context.Context, _ *client.Client, job *client.Job) error {
+			return job.ReleaseAfter(ctx, 0, client.AsDeadLetter())
+		}, client.Visibility(30*time.Second))
+		requireStats(t, c.Queue("q"), client.QueueStats{Dead: 1})
+		requireError(t, o.err, client.Unknown, context.Canceled)
+		require.NotErrorIs(t, o.err, client.ErrJobLost)
 	})
 }
 
