@@ -108,6 +108,11 @@ func (m *PoolMember) Drain(ctx context.Context) error {
 	case <-ctx.Done():
 		return ended()
 	}
+	if m.life.Err() == nil {
+		if err := m.settleJoin(ctx); err != nil {
+			return err
+		}
+	}
 	for !m.isDrained {
 		token := m.Token()
 		if token == 0 || m.life.Err() != nil {
@@ -178,14 +183,18 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 	drained := m.Drain(ctx)
 	m.end(context.Canceled)
 	m.running.Wait() // renewals have stopped
-	token := m.Token()
-	if token == 0 {
-		return drained
-	}
-	r := m.p.write("leave", http.MethodDelete, "/instances/"+escaped(m.in.ID))
-	r.query.add("token", strconv.FormatUint(token, 10))
-	expectJSON(r, "left", func(j *apijson.Done) bool { return j.Left })
-	err := m.p.c.release(ctx, func(ctx context.Context) error { return m.p.do(ctx, r) })
+	err := m.p.c.release(ctx, func(ctx context.Context) error {
+		err := m.settleJoin(ctx)
+		m.stop(context.Canceled) // an adopted entry may own partitions
+		token := m.Token()
+		if token == 0 {
+			return err
+		}
+		r := m.p.write("leave", http.MethodDelete, "/instances/"+escaped(m.in.ID))
+		r.query.add("token", strconv.FormatUint(token, 10))
+		expectJSON(r, "left", func(j *apijson.Done) bool { return j.Left })
+		return m.p.do(ctx, r)
+	})
 	if errors.Is(err, ErrPoolNotFound) {
 		err = nil // its lease has expired, or another instance has replaced it
 	}

@@ -48,6 +48,8 @@ const (
 	drainSlack = 20 * time.Second
 	// minDrain is the lower bound of that timeout.
 	minDrain = 30 * time.Second
+	// unusedToken is the largest instance token that the API accepts. No instance has it.
+	unusedToken = 1<<53 - 1
 )
 
 // PoolMember represents this process's membership in a pool, from [Pool.Join] until Leave. It is
@@ -71,10 +73,13 @@ type PoolMember struct {
 	// instanceChanged is signaled when the pool changes this instance's state.
 	instanceChanged chan struct{}
 
-	// joinKey is the idempotency key of a join whose outcome is unknown, and joinSent is when it was first
-	// sent. The joining goroutine owns both.
-	joinKey  string
-	joinSent time.Time
+	// joining is a semaphore of capacity 1 that guards the other fields of this group. joinKey is the idempotency
+	// key of a join whose outcome is unknown. joinSent is when it was first sent, and joinDrained is the state that
+	// it requested, which a retry must repeat.
+	joining     chan struct{}
+	joinKey     string
+	joinSent    time.Time
+	joinDrained bool
 
 	mu           sync.Mutex
 	token, lease uint64
@@ -112,7 +117,7 @@ func (p *Pool) Join(ctx context.Context, in Instance) (*PoolMember, error) {
 	if e := in.fill("join pool " + quoteShort(p.name)); e != nil {
 		return nil, e
 	}
-	m := &PoolMember{p: p, in: in, drained: in.Drained, leaving: make(chan struct{}), releaseReady: make(chan struct{}, 1), instanceChanged: make(chan struct{}, 1), draining: make(chan struct{}, 1), changed: make(chan struct{})}
+	m := &PoolMember{p: p, in: in, drained: in.Drained, leaving: make(chan struct{}), releaseReady: make(chan struct{}, 1), instanceChanged: make(chan struct{}, 1), draining: make(chan struct{}, 1), joining: make(chan struct{}, 1), changed: make(chan struct{})}
 	m.expiryTimer = time.AfterFunc(time.Hour, m.expire)
 	if err := m.join(ctx); err != nil {
 		m.expiryTimer.Stop()
@@ -199,12 +204,12 @@ func (m *PoolMember) askInstance(ctx context.Context, r *request) (instanceRespo
 	return instanceResponse{*doc, r.revision, r.write}, err
 }
 
-// putInstance joins the pool if token is 0, and otherwise renews the instance.
+// putInstance joins the pool if token is 0, and otherwise renews the instance. For unusedToken, see settleJoin.
 func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout time.Duration) (instanceResponse, error) {
 	path := "/instances/" + escaped(m.in.ID)
 	r := m.p.request("join", http.MethodPut, path)
 	r.write = true
-	if token == 0 {
+	if token == 0 || token == unusedToken {
 		_ = r.identify([]IdempotencyOption{WithIdempotencyKey(m.joinKey)}) // a random key is valid
 	} else {
 		r.idempotent = true
@@ -212,7 +217,7 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout 
 	}
 	r.setJSON(apijson.Registration{
 		Address: &m.in.Address, Weight: &m.in.Weight, Zone: &m.in.Zone, Token: apijson.UnlessZero(token),
-		Replace: token == 0 && m.in.Replace, Drained: token == 0 && m.Drained(),
+		Replace: token == 0 && m.in.Replace, Drained: token == 0 && m.joinDrained,
 	})
 	return m.askInstance(ctx, r)
 }
@@ -222,12 +227,12 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout 
 func (m *PoolMember) join(ctx context.Context) error {
 	inDoubt := m.joinKey != ""
 	if !inDoubt {
-		m.joinKey, m.joinSent = randomKey(), time.Now()
+		m.joinKey, m.joinSent, m.joinDrained = randomKey(), time.Now(), m.Drained()
 	}
 	doc, err := m.putInstance(ctx, 0, 0)
 	// A retry that the cluster has not served says nothing about the earlier request. ErrPoolNotFound settles it,
 	// whatever its outcome: an entry that it made has ended.
-	if e, ok := errors.AsType[*Error](err); ok && !e.Is(ErrPoolNotFound) && (e.Outcome == Unknown || inDoubt && e.Retryable) {
+	if e, ok := errors.AsType[*Error](err); ok && !e.Is(ErrPoolNotFound) && (e.Outcome == Unknown || inDoubt && (e.Retryable || e.Is(ErrDenied))) {
 		return err
 	}
 	m.joinKey = ""
@@ -241,6 +246,33 @@ func (m *PoolMember) join(ctx context.Context) error {
 	m.lastAsked = m.joinSent                                    // the pool cannot have requested a release before the instance joined
 	m.renewed(m.joinSent, &doc)
 	return nil
+}
+
+// settleJoin resolves a join of unknown outcome, if there is one. If the entry that it made still exists, the
+// instance adopts it. settleJoin never creates an entry, because that could displace a successor.
+func (m *PoolMember) settleJoin(ctx context.Context) error {
+	if m.Token() != 0 {
+		return nil
+	}
+	select {
+	case m.joining <- struct{}{}:
+		defer func() { <-m.joining }()
+	case <-ctx.Done():
+		return m.p.request("join", "", "").contextError(context.Cause(ctx), &attemptLog{})
+	}
+	if m.joinKey == "" {
+		return nil
+	}
+	// Send a renewal that must fail, with the join's key. If the join was applied, the key is in use, and a retry
+	// only replays its response. Otherwise the renewal uses up the key, so the join can no longer be applied.
+	_, err := m.putInstance(ctx, unusedToken, 0)
+	if errors.Is(err, ErrIdempotencyKeyReused) {
+		err = m.join(ctx)
+	}
+	if m.joinKey == "" || errors.Is(err, ErrPoolNotFound) {
+		m.joinKey, err = "", nil
+	}
+	return err
 }
 
 // interval returns the time between renewals: a third of the shortest time in which the instance
@@ -352,14 +384,7 @@ func (m *PoolMember) renew() {
 // instance's ID or address, rejoin ends the membership instead, since the two would replace each other forever.
 // After a failure, such as a missing pool, a later call retries.
 func (m *PoolMember) rejoin(ctx context.Context) {
-	m.mu.Lock()
-	stopping := m.stopping
-	m.mu.Unlock()
-	if stopping {
-		return
-	}
-	if m.joinKey != "" {
-		_ = m.join(ctx) // retry the join of unknown outcome: the instance may already be in the pool
+	if m.isStopping() || m.settleJoin(ctx) != nil || m.Token() != 0 {
 		return
 	}
 	status, err := m.p.describeAt(ctx, m.in.ID, m.in.Address)
@@ -373,7 +398,17 @@ func (m *PoolMember) rejoin(ctx context.Context) {
 			return
 		}
 	}
-	_ = m.join(ctx) // if this fails, the next call tries again
+	m.joining <- struct{}{}
+	defer func() { <-m.joining }()
+	if !m.isStopping() { // a later Drain waits for the semaphore, and so sees this join
+		_ = m.join(ctx) // if this fails, the next call tries again
+	}
+}
+
+func (m *PoolMember) isStopping() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.stopping
 }
 
 // stop ends the membership and all its ownerships.
