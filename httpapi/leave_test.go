@@ -103,6 +103,7 @@ func TestImpairedMemberClosesConnectionsAfterAResponseUnlessJustOpened(t *testin
 	}{
 		{false, time.Hour, nil, false}, {true, 0, nil, false}, {true, time.Second, nil, true},
 		{true, time.Second, []string{"Sec-Fetch-Site: same-origin"}, false}, // a browser may be loading the web UI
+		{true, time.Second, nodeFetch, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := openVirtualDoor(t, newSoloNode(), Config{HeaderTimeout: 2 * time.Hour})
