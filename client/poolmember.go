@@ -268,6 +268,9 @@ func (m *PoolMember) settleJoin(ctx context.Context) error {
 	_, err := m.putInstance(ctx, unusedToken, 0)
 	if errors.Is(err, ErrIdempotencyKeyReused) {
 		err = m.join(ctx)
+		if m.life.Err() != nil {
+			m.stop(context.Cause(m.life)) // the membership ended first, so nothing else will end these ownerships
+		}
 	}
 	if m.joinKey == "" || errors.Is(err, ErrPoolNotFound) {
 		m.joinKey, err = "", nil

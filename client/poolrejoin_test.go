@@ -158,3 +158,30 @@ func TestDrainAndLeaveCoverAnUnansweredRejoin(t *testing.T) {
 		})
 	}
 }
+
+func TestADrainThatOutlastsLeaveAcquiresNoPartitions(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4, TTL: time.Minute, Handover: time.Minute})
+		link := &rejoinLink{next: cluster.Transport(), applyJoin: true}
+		one := joined(t, open(t, client.Config{Endpoints: cluster.Endpoints(), Transport: link}).Pool("b"), 1)
+		link.state.Store(linkLosesJoin)
+		require.NoError(t, p.Remove(t.Context(), one.ID()))
+		time.Sleep(time.Second) // virtual time
+		require.EqualValues(t, linkDown, link.state.Load())
+
+		drained := make(chan error)
+		go func() { drained <- one.Drain(t.Context()) }()
+		time.Sleep(time.Second) // virtual time
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, one.Leave(ctx))
+		link.state.Store(linkUp)
+		require.NoError(t, <-drained)
+		for _, key := range partitionKeys(4) {
+			_, owned := one.Owner(t.Context(), key)
+			require.False(t, owned)
+		}
+	}, trivettest.Nodes(1))
+}
