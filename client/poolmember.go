@@ -49,7 +49,7 @@ const (
 	// minDrain is the lower bound of that timeout.
 	minDrain = 30 * time.Second
 	// unusedToken is the largest instance token that the API accepts. No instance has it.
-	unusedToken = 1<<53 - 1
+	unusedToken = maxNumber
 )
 
 // PoolMember represents this process's membership in a pool, from [Pool.Join] until Leave. It is
