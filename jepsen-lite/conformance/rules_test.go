@@ -45,7 +45,7 @@ type step struct {
 
 	With, Each, When    optional
 	Returns, Fails      optional
-	Return              optional
+	MayFail, Return     optional
 	Refused, Throw      string
 	As, Background      string
 	Until, Concurrently bool
@@ -70,7 +70,9 @@ func (s *step) UnmarshalYAML(node *yaml.Node) error {
 	if node.Kind != yaml.MappingNode {
 		return fmt.Errorf("line %d: a step must be a mapping", node.Line)
 	}
-	values := map[string]*optional{"with": &s.With, "each": &s.Each, "when": &s.When, "returns": &s.Returns, "fails": &s.Fails, "return": &s.Return}
+	values := map[string]*optional{
+		"with": &s.With, "each": &s.Each, "when": &s.When, "returns": &s.Returns, "fails": &s.Fails, "may_fail": &s.MayFail, "return": &s.Return,
+	}
 	others := object{
 		"refused": &s.Refused, "throw": &s.Throw, "as": &s.As, "background": &s.Background, "until": &s.Until,
 		"concurrently": &s.Concurrently, "function": &s.Function, "all": &s.All, "differs": &s.Differs,

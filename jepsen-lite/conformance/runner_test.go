@@ -314,6 +314,9 @@ var argumentErrors = []string{"TypeError", "RangeError", "ValueError", "bad_requ
 // verify compares the outcome of a call with what its step expects.
 func (r *run) verify(s step, local object, result any, err error) error {
 	f, failed := errors.AsType[*failure](err)
+	if failed && s.MayFail.set {
+		s.Fails = s.MayFail
+	}
 	switch {
 	case err != nil && (!failed || !s.Fails.set && s.Refused == ""):
 		return err

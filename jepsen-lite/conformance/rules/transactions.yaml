@@ -211,12 +211,26 @@
       differs: {go-context: {fails: {code: timeout, outcome: unknown}}}
     - {notes: [], returns: [1]}
 
+- rule: a read that times out ends the transaction, which writes nothing
+  steps:
+    - {proxy: [{match: $id/slow, do: hold}]}
+    - transaction: []
+      with: {timeout: 2}
+      function:
+        - {note: [$run]}
+        - {tx.get: [$id/slow], fails: unavailable, differs: {go-context: {fails: timeout}}}
+        - {tx.put: [$id, 1]}
+      fails: unavailable
+      differs: {go-context: {fails: timeout}}
+    - {notes: [], returns: [1]}
+    - *nothing
+
 - rule: conflicts end with the timeout
   steps:
     - transaction: []
       with: {timeout: 1}
-      function: [{tx.get: [$id/hot]}, {add: [$id/hot, 1]}, {tx.put: [$id, 1]}]
-      # The time can also run out during a request.
+      # The time can also run out during the read or the commit.
+      function: [{tx.get: [$id/hot], may_fail: {code: !match timeout|unavailable}}, {add: [$id/hot, 1]}, {tx.put: [$id, 1]}]
       fails: {code: !match precondition_failed|unavailable, outcome: !match .}
       differs: {go-context: {fails: {code: timeout, outcome: !match .}}}
     - *nothing
