@@ -46,6 +46,8 @@
 
 - rule: a write that times out has an unknown outcome, and a read has none
   steps:
+    # The client's own timeout outlasts the rule, so only that of a call can end it.
+    - {open: [], with: {timeout: 60}, as: client}
     - {put: [$id, 1]}
     - {proxy: [{match: $id, do: hold}]}
     - put: [$id, 2]

@@ -203,6 +203,8 @@
 
 - rule: a commit that times out has an unknown outcome
   steps:
+    # The client's own timeout outlasts the rule, so only that of the transaction can end it.
+    - &patient {open: [], with: {timeout: 60}, as: client}
     - {put: [$id, 0]}
     - transaction: []
       with: {timeout: 2}
@@ -213,6 +215,7 @@
 
 - rule: a read that times out ends the transaction, which writes nothing
   steps:
+    - *patient
     - {proxy: [{match: $id/slow, do: hold}]}
     - transaction: []
       with: {timeout: 2}
@@ -227,6 +230,7 @@
 
 - rule: conflicts end with the timeout
   steps:
+    - *patient
     - transaction: []
       with: {timeout: 1}
       # The time can also run out during the read or the commit.
