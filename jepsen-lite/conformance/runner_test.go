@@ -26,6 +26,9 @@ import (
 // patience is the timeout of a client. A rule has a little longer, so that a client's own error is the one reported.
 const patience = 20 * time.Second
 
+// hedgeDelay is the least time after which TypeScript and Python send a second attempt while the first is in flight.
+const hedgeDelay = 200 * time.Millisecond
+
 func startCluster(t *testing.T, members int, flags ...string) *cluster.Cluster {
 	binary := os.Getenv("SDK_CHECK_BINARY")
 	if binary == "" {
@@ -261,10 +264,18 @@ func (r *run) step(s step, local object) error {
 	}
 	for {
 		result, found, err := r.builtin(c)
+		hedged := false
 		if !found {
+			began := time.Now()
 			result, err = r.driver.do(r.ctx, c)
+			hedged = r.client != "go" && time.Since(began) >= hedgeDelay
+			r.set("maybe_hedged", hedged, local)
 		}
 		wrong := r.verify(s, local, result, err)
+		if f, failed := errors.AsType[*failure](err); wrong != nil && hedged && failed && f.Outcome == "unknown" && f.Problem["status"] != nil {
+			// One attempt was refused while the other was in flight, so the client cannot know the outcome.
+			wrong = r.verify(s, local, result, &failure{f.Code, "not_applied", f.Message, f.Problem})
+		}
 		if wrong == nil {
 			if s.As != "" {
 				r.set(s.As, result, local)

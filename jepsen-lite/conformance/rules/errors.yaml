@@ -39,10 +39,12 @@
           - {code: permission_denied, status: 403, outcome: not_applied}
           - {code: a_future_code, status: 400, outcome: not_applied}
       all:
-        - {proxy: [{match: $id, do: respond, status: $problem.status, body: $problem}], as: refusals}
-        - {put: [$id, 1], with: {timeout: 5}, fails: $problem.code}
-        - {get: [$id], with: {timeout: 5}, fails: $problem.code}
-        - {refusals.end: [], returns: 2}
+        - {proxy: [{match: $id/put/$problem.code, do: respond, status: $problem.status, body: $problem}], as: refusals}
+        - {put: [$id/put/$problem.code, 1], with: {timeout: 5}, fails: $problem.code}
+        - &one-attempt {when: {maybe_hedged: false}, refusals.count: [], returns: 1}
+        - {proxy: [{match: $id/get/$problem.code, do: respond, status: $problem.status, body: $problem}], as: refusals}
+        - {get: [$id/get/$problem.code], with: {timeout: 5}, fails: $problem.code}
+        - *one-attempt
 
 - rule: a write that times out has an unknown outcome, and a read has none
   steps:
