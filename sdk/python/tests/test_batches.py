@@ -279,22 +279,26 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_batches_shrink_for_large_values_and_a_slow_cluster_and_grow_again(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
-            sizes.append(len(batch["ops"]))
+            if batch["ops"][0]["key"] == current:  # a rival attempt of an earlier burst can arrive late
+                sizes.append(len(batch["ops"]))
             return forward()
 
         async def burst(key: str) -> int:
+            nonlocal current
+            current = key
             sizes.clear()
             await asyncio.gather(*(client.get(key) for _ in range(32)))
             return max(sizes, default=1)
 
-        sizes, client = list[int](), self.client(on_batch)
-        self.direct.put("large", "x" * 50_000)
+        current, sizes, client = "", list[int](), self.client(on_batch)
+        for key in ("large", "large/next"):
+            self.direct.put(key, "x" * 50_000)
         for key, delay in (("large", 0), ("missing", 1)):
             while await burst("missing") < 28:  # the first calls may go alone
                 pass
             with mock.patch("trivet._batcher.monotonic", lambda d=delay: time.monotonic() + d * len(sizes)):
                 await burst(key)
-            self.assertLessEqual(await burst(key), 16, key)
+            self.assertLessEqual(await burst(f"{key}/next"), 16, key)
 
     async def test_no_failure_of_the_batch_that_acknowledges_and_receives_costs_a_job_or_an_attempt(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply | None:
@@ -324,6 +328,8 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual(sorted(seen) if "concurrency" in options else seen, [(i, 1) for i in range(30)])
                 self.assertIn(("txn", "receive"), kinds)
 
+    # A receive whose rival is in flight may have been applied, so the worker would have to repeat it.
+    @mock.patch("trivet._router.Router.stalled", lambda *_: False)
     def test_a_worker_polls_for_its_next_job_if_the_cluster_has_no_room_for_the_result_of_a_receive(self) -> None:
         def refuses() -> bool:
             """The room returns in the end, so that a worker which waits for it fails this test without hanging."""

@@ -238,20 +238,21 @@ test('only calls whose trace is not sampled share a request', async (t) => {
 
 test('batches shrink for large values and a slow cluster, and grow again', async (t) => {
   const clock = performance.now.bind(performance);
-  let [delay, skipped, largest] = [0, 0, 0];
+  let [delay, skipped, largest, current] = [0, 0, 0, ''];
   t.mock.method(performance, 'now', () => clock() + skipped);
   const onBatch = ({ ops }, forward) => {
-    [largest, skipped] = [Math.max(largest, ops.length), skipped + delay];
+    // A rival attempt of an earlier burst can arrive late.
+    if (ops[0].key === current) [largest, skipped] = [Math.max(largest, ops.length), skipped + delay];
     return forward();
   };
   const client = await proxied(t, onBatch, { timeout: 600_000 });
   const burst = async (key) => {
-    largest = 0;
+    [largest, current] = [0, key];
     await Promise.all(Array.from({ length: 32 }, () => client.get(key)));
     await setImmediate(); // a batch ends just after its calls
     return largest;
   };
-  await direct.put('large', 'x'.repeat(50_000));
+  for (const key of ['large', 'large/next']) await direct.put(key, 'x'.repeat(50_000));
   for (const [key, ms] of [
     ['large', 0],
     ['missing', 1000],
@@ -259,7 +260,7 @@ test('batches shrink for large values and a slow cluster, and grow again', async
     while ((await burst('missing')) < 28);
     delay = ms;
     await burst(key);
-    assert.ok((await burst(key)) <= 16, key);
+    assert.ok((await burst(`${key}/next`)) <= 16, key);
     delay = 0;
   }
 });
