@@ -18,15 +18,16 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	if rq.Usage && mediaType != media.JSON {
 		return request.Invalid("usage requires a page in JSON: send Accept: %s", media.JSON)
 	}
-	if p := c.mayReadRange(rq.Keys); p != nil {
+	ranges := rq.Selected()
+	if p := c.mayReadAll(ranges); p != nil {
 		return p
 	}
-	v, p := c.viewFor(gate.Reading(rq.Keys), rq.Freshness, rq.Revision)
+	v, p := c.viewFor(readingAll(ranges), rq.Freshness, rq.Revision)
 	if p != nil {
 		return p
 	}
 	defer v.Close()
-	if p := c.mayReadRange(rq.Keys); p != nil {
+	if p := c.mayReadAll(ranges); p != nil {
 		return p
 	}
 	if p := rq.TooLargeToCheck(v); p != nil {
@@ -57,6 +58,24 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		doc.end()
 	}
 	return nil
+}
+
+func (c *call) mayReadAll(ranges []*trivetpb.KeyRange) *trivetpb.Problem {
+	for _, keys := range ranges {
+		if p := c.mayReadRange(keys); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+// readingAll is gate.Reading for several ranges.
+func readingAll(ranges []*trivetpb.KeyRange) *trivetpb.Op {
+	txn := &trivetpb.TxnOp{}
+	for _, keys := range ranges {
+		txn.Then = append(txn.Then, gate.Reading(keys))
+	}
+	return &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}
 }
 
 // keysPerStep is the number of keys that a request for the usage scans before it lets other requests run.

@@ -15,7 +15,7 @@ import (
 	"trivet/store"
 )
 
-// Query is a parsed query string. It contains no unknown or repeated parameters.
+// Query is a parsed query string. It contains no unknown parameters, and only prefixesParam may be repeated.
 type Query struct {
 	params []param
 	// Timeout is the value of ?timeout=, or its default.
@@ -50,7 +50,7 @@ func ParseQuery(raw string, known []string) (Query, *trivetpb.Problem) {
 		if name != "timeout" && !slices.Contains(known, name) {
 			return q, Invalid("unknown parameter %s", strictjson.Shown(name))
 		}
-		if _, ok := q.Get(name); ok {
+		if name != prefixesParam && q.Has(name) {
 			return q, Invalid("parameter %s is given more than once", name)
 		}
 		q.params = append(q.params, param{name, value})

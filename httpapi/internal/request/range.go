@@ -16,8 +16,10 @@ import (
 // Range holds the parameters of GET /v1/kv.
 type Range struct {
 	Freshness raftnode.ReadOptions
-	// Keys is the whole range; from is the part that follows the cursor or ?after=.
-	Keys, from *trivetpb.KeyRange
+	// keys is the whole range; from is the part that follows the cursor or ?after=.
+	keys, from *trivetpb.KeyRange
+	// prefixes, if set, restricts a stream to these disjoint ranges, which are in listing order.
+	prefixes []*trivetpb.KeyRange
 	// prefix is the value of ?prefix=. The search for the delimiter in a key starts after it.
 	prefix    []byte
 	Delimiter []byte
@@ -43,7 +45,7 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	if rq.Freshness, p = Freshness(q); p != nil {
 		return
 	}
-	if rq.Keys, rq.prefix, p = parseKeyRange(q); p != nil {
+	if rq.keys, rq.prefix, p = parseKeyRange(q); p != nil {
 		return
 	}
 	if rq.Revision, p = Revision(q); p != nil {
@@ -97,6 +99,9 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	if stream && rq.CountOnly {
 		return rq, Invalid("count_only cannot be used with a stream")
 	}
+	if p := rq.parsePrefixes(q, stream); p != nil {
+		return rq, p
+	}
 	if p := rq.parseAfter(q); p != nil {
 		return rq, p
 	}
@@ -106,7 +111,7 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 // parseAfter restricts the range to the keys that follow ?after= in listing order. Unlike a cursor, that key is
 // not tied to a revision, so it never expires. An empty value selects the first page.
 func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
-	rq.from = rq.Keys
+	rq.from = rq.keys
 	after, _, p := q.Bytes("after")
 	if p != nil || len(after) == 0 {
 		return p
@@ -115,8 +120,8 @@ func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
 		return p
 	}
 	if rq.reverse {
-		if len(rq.Keys.End) == 0 || bytes.Compare(after, rq.Keys.End) < 0 {
-			rq.from = &trivetpb.KeyRange{Start: rq.Keys.Start, End: after}
+		if len(rq.keys.End) == 0 || bytes.Compare(after, rq.keys.End) < 0 {
+			rq.from = &trivetpb.KeyRange{Start: rq.keys.Start, End: after}
 		}
 		return nil
 	}
@@ -131,8 +136,8 @@ func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
 			}
 		}
 	}
-	if bytes.Compare(start, rq.Keys.Start) > 0 {
-		rq.from = &trivetpb.KeyRange{Start: start, End: rq.Keys.End}
+	if bytes.Compare(start, rq.keys.Start) > 0 {
+		rq.from = &trivetpb.KeyRange{Start: start, End: rq.keys.End}
 	}
 	return nil
 }
@@ -147,8 +152,8 @@ func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	inside := bytes.Compare(cur.position, rq.Keys.Start) >= 0 &&
-		(len(rq.Keys.End) == 0 || bytes.Compare(cur.position, rq.Keys.End) <= 0)
+	inside := bytes.Compare(cur.position, rq.keys.Start) >= 0 &&
+		(len(rq.keys.End) == 0 || bytes.Compare(cur.position, rq.keys.End) <= 0)
 	if cur.identity != rq.identity() || !inside {
 		return Invalid("the cursor belongs to another range; use the same parameters as for the first page")
 	}
@@ -157,9 +162,9 @@ func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
 	}
 	rq.cursor, rq.Revision = &cur, cur.revision
 	if rq.reverse {
-		rq.from = &trivetpb.KeyRange{Start: rq.Keys.Start, End: cur.position}
+		rq.from = &trivetpb.KeyRange{Start: rq.keys.Start, End: cur.position}
 	} else {
-		rq.from = &trivetpb.KeyRange{Start: cur.position, End: rq.Keys.End}
+		rq.from = &trivetpb.KeyRange{Start: cur.position, End: rq.keys.End}
 	}
 	// An old revision never changes. So any member that has reached the cursor's revision returns the same
 	// page, and the read does not need the leader, unless the caller explicitly asks for stronger consistency.
@@ -173,7 +178,7 @@ func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
 // identity returns a checksum of the parameters that must be the same for all pages of a range.
 func (rq *Range) identity() uint32 {
 	var b []byte
-	for _, part := range [][]byte{rq.Keys.Start, rq.Keys.End, rq.prefix, rq.Delimiter} {
+	for _, part := range [][]byte{rq.keys.Start, rq.keys.End, rq.prefix, rq.Delimiter} {
 		b = binary.AppendUvarint(b, uint64(len(part)))
 		b = append(b, part...)
 	}
@@ -229,10 +234,10 @@ func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
 		return 0
 	case rq.cursor != nil && rq.cursor.count != 0: // the cursor of a checked page has none
 		return rq.cursor.count
-	case next == nil && rq.from == rq.Keys && rq.Delimiter == nil && !rq.CountOnly:
+	case next == nil && rq.from == rq.keys && rq.Delimiter == nil && !rq.CountOnly:
 		return uint64(items) // this page is the whole range
 	}
-	return v.Count(rq.Keys)
+	return v.Count(rq.keys)
 }
 
 // TooLargeToCheck returns a problem if the request is for a check, and its page could cover more keys than a check may.
@@ -291,8 +296,13 @@ func (rq *Range) Walk(v *store.View, visit func(it store.Item, prefix []byte) bo
 }
 
 func (rq *Range) walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
-	for from := rq.from; from != nil; {
-		from, next = rq.walkTo(v, from, visit)
+	for from := range rq.remaining() {
+		for from != nil {
+			from, next = rq.walkTo(v, from, visit)
+		}
+		if next != nil {
+			break
+		}
 	}
 	return next
 }
@@ -388,10 +398,13 @@ func (rq *Range) Lines(v *store.View) uint64 {
 	if most == 0 {
 		most = math.MaxUint64
 	}
-	if rq.Delimiter == nil {
-		return min(v.Count(rq.from), most)
-	}
 	lines := uint64(0)
+	if rq.Delimiter == nil {
+		for from := range rq.remaining() {
+			lines += v.Count(from)
+		}
+		return min(lines, most)
+	}
 	rq.Walk(v, func(store.Item, []byte) bool {
 		lines++
 		return lines < most

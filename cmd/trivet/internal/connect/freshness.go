@@ -1,6 +1,8 @@
 package connect
 
 import (
+	"net/url"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,17 +26,37 @@ func AddReadFlags(cmd *cobra.Command) *ReadFlags {
 	return f
 }
 
-// Freshness converts the flags to client options. Without --consistency, --max-staleness implies a bounded
-// read; failing that, --min-revision implies a session read.
-func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
-	named := cmd.Flags().Changed("consistency")
-	bounded, session := cmd.Flags().Changed("max-staleness"), cmd.Flags().Changed("min-revision")
-	name := f.Consistency.Value
-	if !named && bounded {
-		name = "bounded"
-	} else if !named && session {
-		name = "session"
+// level returns the name of the consistency level, and whether --max-staleness and --min-revision are set. Without
+// --consistency, --max-staleness implies a bounded read; failing that, --min-revision implies a session read.
+func (f *ReadFlags) level(cmd *cobra.Command) (name string, bounded, session bool) {
+	bounded, session = cmd.Flags().Changed("max-staleness"), cmd.Flags().Changed("min-revision")
+	switch {
+	case cmd.Flags().Changed("consistency"):
+	case bounded:
+		return "bounded", bounded, session
+	case session:
+		return "session", bounded, session
 	}
+	return f.Consistency.Value, bounded, session
+}
+
+// Query converts flags that Freshness has accepted to parameters of the HTTP API.
+func (f *ReadFlags) Query(cmd *cobra.Command) url.Values {
+	name, bounded, session := f.level(cmd)
+	q := url.Values{"consistency": {name}}
+	if bounded {
+		q.Set("consistency", "bounded")
+		q.Set("max_staleness", f.MaxStaleness.String())
+	}
+	if session {
+		q.Set("min_revision", strconv.FormatUint(max(f.MinRevision, 1), 10))
+	}
+	return q
+}
+
+// Freshness validates the flags, and converts them to client options.
+func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
+	name, bounded, session := f.level(cmd)
 	var options []client.Freshness
 	switch {
 	case bounded && f.MaxStaleness <= 0:

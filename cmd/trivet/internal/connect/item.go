@@ -36,6 +36,18 @@ func JSONOf(it client.Item) ItemJSON {
 	return j
 }
 
+// Item is the inverse of JSONOf.
+func (j ItemJSON) Item() client.Item {
+	it := client.Item{Key: string(j.Key64), Value: j.Value64, CreateRevision: j.CreateRevision, ModRevision: j.ModRevision, Version: j.Version, Lease: j.Lease, Evictable: j.Evictable}
+	if j.Key != nil {
+		it.Key = *j.Key
+	}
+	if j.Value != nil {
+		it.Value = []byte(*j.Value)
+	}
+	return it
+}
+
 // NewJSON returns an encoder for NDJSON that does not escape <, > and &.
 func NewJSON(out io.Writer) *json.Encoder {
 	e := json.NewEncoder(out)

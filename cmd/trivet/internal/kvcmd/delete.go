@@ -12,7 +12,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/prefix"
 )
 
 // NewDelete returns the delete command.
@@ -77,7 +77,7 @@ fails. A prefix that matches no keys is not an error.`,
 		}
 		defer end()
 		var r client.DeleteResult
-		switch prefixes := kvfile.DisjointPrefixes(prefixes); {
+		switch prefixes := prefix.Disjoint(prefixes); {
 		case nonAtomic:
 			for _, prefix := range prefixes {
 				part, err := deleteInBatches(ctx, c, prefix, ranging, cli.NewProgress(cmd.ErrOrStderr(), ""))

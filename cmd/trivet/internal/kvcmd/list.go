@@ -2,8 +2,12 @@ package kvcmd
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
+	"iter"
+	"math"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -30,7 +34,7 @@ the rows of a table, use trivet export.
 
 --after continues behind a key, and reads each page at the current revision. Use
 it to page through a list or resume one. --after "" lists everything that way,
-for lists that take longer than the history is retained.`,
+for a reader that may pause for longer than the history is retained.`,
 		Example: `  trivet list carts/
   trivet list --keys-only --limit 10
   trivet list carts/ --after carts/7 --limit 50
@@ -102,11 +106,14 @@ for lists that take longer than the history is retained.`,
 		defer end()
 
 		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10)
-		if count {
-			n, err := c.Count(ctx, keys, counting...)
-			if err != nil {
+		paged := cmd.Flags().Changed("after")
+		var n uint64
+		if !paged { // also before a stream, because the client explains connection failures and missing revisions better
+			if n, err = c.Count(ctx, keys, counting...); err != nil {
 				return err
 			}
+		}
+		if count {
 			if f.JSON {
 				fmt.Fprintf(out, "{\"count\":%d}\n", n)
 			} else {
@@ -120,19 +127,38 @@ for lists that take longer than the history is retained.`,
 		}
 		defer shown.End()
 		listed := 0
-		for item, err := range c.List(ctx, keys, listing...) {
+		show := func(item client.Item) error {
 			if listed++; listed%1000 == 0 {
 				shown.Show("listed %d keys", listed)
 			}
-			if err == nil {
-				err = connect.PrintListed(out, item, f.JSON)
-			}
-			if err != nil {
-				out.Flush() // the items before the error are valid
-				return err
-			}
+			return connect.PrintListed(out, item, f.JSON)
 		}
-		return out.Flush()
+		if paged {
+			err = each(c.List(ctx, keys, listing...), show)
+		} else {
+			s := connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, At: revision, Query: read.Query(cmd)}
+			s.Query.Set("prefix", prefix)
+			s.Query.Set("keys_only", strconv.FormatBool(keysOnly))
+			s.Query.Set("reverse", strconv.FormatBool(reverse))
+			if limit > 0 {
+				s.Query.Set("limit", strconv.Itoa(min(limit, math.MaxInt32)))
+			}
+			err = s.Each(ctx, func(it connect.StreamedItem) error { return show(it.Item()) })
+		}
+		return cmp.Or(err, out.Flush()) // the items before an error are valid
 	})
 	return cmd
+}
+
+// each calls visit for the items of a list, and stops at the first error.
+func each(items iter.Seq2[client.Item, error], visit func(client.Item) error) error {
+	for item, err := range items {
+		if err == nil {
+			err = visit(item)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"trivet/internal/prefix"
 	"trivet/store"
 )
 
@@ -72,21 +73,11 @@ func Export(w io.Writer, view *store.View, prefixes ...string) (n Exported, err 
 	return n, out.Flush()
 }
 
-// DisjointPrefixes returns the prefixes in order, without those that another one covers.
-func DisjointPrefixes(prefixes []string) (outer []string) {
-	for _, prefix := range slices.Sorted(slices.Values(prefixes)) {
-		if len(outer) == 0 || !strings.HasPrefix(prefix, outer[len(outer)-1]) {
-			outer = append(outer, prefix)
-		}
-	}
-	return outer
-}
-
 // itemsUnder returns the items with any of the prefixes, each once, even if the prefixes overlap.
 func itemsUnder(view *store.View, prefixes []string) iter.Seq[store.Item] {
 	return func(yield func(store.Item) bool) {
-		for _, prefix := range DisjointPrefixes(prefixes) {
-			for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
+		for _, p := range prefix.Disjoint(prefixes) {
+			for item := range view.Range(store.PrefixRange([]byte(p)), store.RangeOptions{}) {
 				if !yield(item) {
 					return
 				}

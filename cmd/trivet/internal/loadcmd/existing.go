@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -106,7 +107,7 @@ func (w *writer) renewTogether(ctx context.Context, group []kvfile.Pair, gets []
 		return renewed
 	}
 	txn, touches, stream := w.c.Txn(), 0, w.source
-	stream.Span = &connect.Span{First: slices.Min(keys), Last: slices.Max(keys), Limit: 2 * groupRows}
+	stream.Query = url.Values{"start": {slices.Min(keys)}, "end": {slices.Max(keys) + "\x00"}, "limit": {fmt.Sprint(2 * groupRows)}, "keys_only": {"true"}}
 	streaming, cancel := context.WithTimeout(ctx, stream.Timeout/2) // a stream waits longer for a silent member than the client does
 	defer cancel()
 	err := stream.Each(streaming, func(it connect.StreamedItem) error {

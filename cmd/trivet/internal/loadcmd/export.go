@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -41,8 +43,9 @@ into a formula, number or date, and integers of more than 15 digits. Without
 removes them even after a spreadsheet has saved the file. Use raw-csv for a
 database or a program.
 
-With --revision, the export fails at a key whose TTL or expiry time has since
-ended or been replaced, because the history does not keep it.
+The history does not keep a TTL or expiry time that has ended or been replaced.
+With --revision, such keys are left out and counted, except that the key of a
+job fails the export.
 
 The output is complete only if the exit status is 0.`,
 		Example: `  trivet export users/ >users.jsonl
@@ -88,12 +91,13 @@ The output is complete only if the exit status is 0.`,
 			}
 		}
 		e := export{
-			source:   connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, At: *revision},
-			prefixes: kvfile.DisjointPrefixes(args),
-			w:        rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
-			c:        c,
-			leased:   *leased,
-			log:      loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
+			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
+			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
+			leased: *leased,
+			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
+		}
+		if len(args) > 1 {
+			e.source.Query = url.Values{"prefixes": args}
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
 			e.log.progress = cli.NewProgress(io.Discard, "")
@@ -113,14 +117,12 @@ The output is complete only if the exit status is 0.`,
 }
 
 type export struct {
-	source   connect.Stream // each pass over a prefix uses its own copy of this Stream
-	prefixes []string       // sorted and disjoint
-	w        rowfile.Writer
-	log      loadLog
-	c        *client.Client
-	// leased allows keys, in an export of an earlier revision, whose expiry time is no longer known.
+	source connect.Stream // each pass uses its own copy
+	w      rowfile.Writer
+	log    loadLog
+	// leased exports the keys of an earlier revision whose expiry is no longer known, as permanent keys.
 	leased bool
-	// undated counts those keys in the latest pass.
+	// undated counts those keys in the latest pass, whether or not they were exported.
 	undated int64
 	// drafts has the rows that findColumns has formatted, and scanned is the stream that it has read.
 	drafts  *spool
@@ -188,8 +190,10 @@ func (e *export) run(ctx context.Context) error {
 	if unused := e.w.Unused(); e.w.Selected && s.Total > 0 && len(unused) > 0 {
 		e.log.printf("warning: no document has the columns %q", unused)
 	}
-	if e.undated > 0 {
+	if e.undated > 0 && e.leased {
 		e.log.printf("left out the expiry time of %s that expired or changed after that revision", cli.Plural(e.undated, "key"))
+	} else if e.undated > 0 {
+		e.log.printf("warning: left out %s whose expiry is not in the history: use trivet restore --prefix with a backup, or --leased to export such keys as permanent ones", cli.Plural(e.undated, "expiring key"))
 	}
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", cli.Plural(e.w.Marked, "cell"))
@@ -206,44 +210,33 @@ func (e *export) run(ctx context.Context) error {
 	return nil
 }
 
-// pass calls visit for each key, in order. It reads every prefix at the revision of the first, and returns that
-// revision with the counts of all streams.
-func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (all connect.Stream, err error) {
+// pass calls visit for each key to export, in order. In the stream that it returns, Done and Total omit the keys that
+// were left out.
+func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
+	s, leftOut := e.source, uint64(0)
 	e.undated = 0
-	for _, prefix := range e.prefixes {
-		s := e.source
-		s.Prefix, s.At = prefix, cmp.Or(all.Revision, s.At)
-		err = e.read(ctx, &s, verb, visit)
-		all.Revision, all.Total, all.Done = s.Revision, all.Total+s.Total, all.Done+s.Done
-		if err != nil {
-			break
-		}
-	}
-	return all, err
-}
-
-// read calls visit for each key of a stream. If the stream lacks a key's TTL, read collects a batch of keys and
-// looks up their TTLs concurrently before it visits them.
-func (e *export) read(ctx context.Context, s *connect.Stream, verb string, visit func(kvfile.Pair) error) error {
-	var batch []kvfile.Pair
-	batchBytes := 0
-	flush := func() error {
-		if len(batch) > 0 && batch[0].Lease != 0 {
-			if err := lookUpExpiry(ctx, e.c, batch); err != nil {
-				return err
-			}
-		}
-		for _, p := range batch {
-			if err := visit(p); err != nil {
-				return err
-			}
-		}
-		batch, batchBytes = batch[:0], 0
-		return nil
-	}
 	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
-	err := s.Each(ctx, func(it connect.StreamedItem) error {
+	err := s.Each(ctx, func(it connect.StreamedItem) (err error) {
+		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
 		p := kvfile.Pair{Key: bytesOf(it.Key, it.Key64), Value: bytesOf(it.Value, it.Value64), ExpiresAt: it.ExpiresAt, Evictable: it.Evictable}
+		switch {
+		case !needsExpiry || it.Lease == 0:
+		case it.TTL != "":
+			p.RealTime = !it.Deadline.IsZero()
+			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
+				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
+			}
+		case s.At == 0:
+			return fmt.Errorf("the export was interrupted and resumed from the history, which lacks the expiry of %.200q: repeat the export", p.Key)
+		case e.leased:
+			e.undated++
+		case isJobKey(p.Key):
+			return fmt.Errorf("the history lacks the expiry of %.200q, without which its job would lose its state: use trivet restore --prefix with a backup", p.Key)
+		default:
+			e.undated++
+			leftOut++
+			return nil
+		}
 		switch {
 		case !e.w.Selected:
 		case it.Key == nil && !e.w.Columns.Has(rowfile.Key64Column):
@@ -251,30 +244,11 @@ func (e *export) read(ctx context.Context, s *connect.Stream, verb string, visit
 		case it.Value == nil && !e.w.Columns.Has(rowfile.Value64Column):
 			return fmt.Errorf("the value of %.200q is not UTF-8: add %s to --columns", p.Key, rowfile.Value64Column)
 		}
-		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
-		switch {
-		case !needsExpiry || it.Lease == 0:
-		case it.TTL != "":
-			p.RealTime = !it.Deadline.IsZero()
-			var err error
-			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
-				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
-			}
-		case e.source.At == 0:
-			p.Lease = it.Lease
-		case !e.leased:
-			return fmt.Errorf("the history lacks the expiry of %.200q, so a load would make it permanent, and a delayed job would never run: use trivet restore --prefix with a backup, or accept that with --leased", p.Key)
-		default:
-			e.undated++
-		}
-		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)
-		if batch[0].Lease == 0 || len(batch) == lookupRows || batchBytes >= lookupBytes {
-			return flush()
-		}
-		return nil
+		return visit(p)
 	})
-	if err == nil {
-		err = flush()
+	if p, ok := errors.AsType[*connect.Problem](err); ok && p.Code == "bad_request" && s.Query != nil {
+		err = fmt.Errorf("%w: to export several prefixes, finish the upgrade, or pass only upgraded members in --endpoints", err)
 	}
-	return err
+	s.Done, s.Total = s.Done-leftOut, s.Total-leftOut
+	return s, err
 }

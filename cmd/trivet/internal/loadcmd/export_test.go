@@ -16,7 +16,6 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/clitest"
-	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/trivettest"
 )
 
@@ -124,24 +123,40 @@ func TestExportsThatLookLikeOtherFormatsLoadWithoutFlags(t *testing.T) {
 
 func TestAnExportFromTheHistoryMakesNoKeyPermanentUnasked(t *testing.T) {
 	s := newSyncSite(t)
-	s.put("s/1", "x", client.WithTTL(time.Hour))
+	s.put("s/1", "held", client.WithTTL(time.Hour))
+	s.put("s/2", "sold")
 	at := []string{"s/", "--revision", fmt.Sprint(s.Revision())}
-	status, _, stderr := exportRows(t, s.cluster.Endpoints()[0], at...)
-	require.Zero(t, status, stderr)
-	_, err := s.Delete(t.Context(), "s/1")
+	_, file, stderr := exportRows(t, s.cluster.Endpoints()[0], at...)
+	require.Contains(t, file, "trivet_expires_at", stderr)
+	_, err := s.DeleteRange(t.Context(), client.Prefix("s/"))
 	require.NoError(t, err)
-	status, _, stderr = exportRows(t, s.cluster.Endpoints()[0], at...)
+	for _, format := range []string{"jsonl", "csv"} {
+		status, file, stderr := exportRows(t, s.cluster.Endpoints()[0], append(at, "--format", format)...)
+		require.Zero(t, status, stderr)
+		require.Regexp(t, "(?s)left out 1 expiring key .*--leased.*exported 1 row ", stderr)
+		require.Contains(t, file, "sold")
+		require.NotContains(t, file, "held")
+	}
+	_, file, _ = exportRows(t, s.cluster.Endpoints()[0], append(at, "--leased")...)
+	require.Contains(t, file, `{"trivet_key":"s/1","trivet_value":"held"}`+"\n")
+}
+
+func TestAnExportFromTheHistoryFailsAtTheTimerOfAJob(t *testing.T) {
+	s := newSyncSite(t)
+	id, err := s.Queue("mail").Enqueue(t.Context(), nil, client.Delay(time.Hour))
+	require.NoError(t, err)
+	before := fmt.Sprint(s.Revision())
+	require.NoError(t, s.Queue("mail").Delete(t.Context(), id))
+	status, _, stderr := exportRows(t, s.cluster.Endpoints()[0], "queues/", "--revision", before)
 	require.Equal(t, cli.ExitUnserved, status)
-	require.Contains(t, stderr, "--leased")
-	_, file, _ := exportRows(t, s.cluster.Endpoints()[0], append(at, "--leased")...)
-	require.Equal(t, `{"trivet_key":"s/1","trivet_value":"x"}`+"\n", file)
+	require.Contains(t, stderr, "its job would lose its state")
 }
 
 func TestKeysKeepTheirTTLThroughExportAndLoad(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, ctx := cluster.Client(), t.Context()
 	var rows strings.Builder
-	const sessions = 6 * lookupRows
+	const sessions = 1500
 	for i := range sessions {
 		fmt.Fprintf(&rows, `{"id":"%04d","ttl":%d}`+"\n", i, 3600+i)
 	}
@@ -163,30 +178,13 @@ func TestKeysKeepTheirTTLThroughExportAndLoad(t *testing.T) {
 		require.NoError(t, err)
 		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}", "--ttl-column", "trivet_ttl")
 		require.Equal(t, fmt.Sprintf("loaded %d keys\n", sessions), stdout, stderr)
-		for _, i := range []int{0, lookupRows, sessions - 1} {
+		for _, i := range []int{0, 256, sessions - 1} {
 			touched, err := c.Touch(ctx, fmt.Sprintf("s/%04d", i))
 			require.NoError(t, err)
 			require.Equal(t, time.Duration(3600+i)*time.Second, touched.TTL)
 			require.NotContains(t, string(touched.Item.Value), "trivet")
 		}
 	}
-}
-
-// A stream that continues on another member has no expiry time for a lease that has ended meanwhile.
-func TestALeaseThatExpiresDuringAnExportDoesNotFailIt(t *testing.T) {
-	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, _ *fileLoad) {
-		c, ctx := cluster.Client(), t.Context()
-		_, err := c.Put(ctx, "rewritten", nil, client.WithTTL(time.Hour))
-		require.NoError(t, err)
-		_, err = c.Put(ctx, "permanent", nil)
-		require.NoError(t, err)
-		pairs := []kvfile.Pair{{Key: []byte("rewritten"), Lease: 77}, {Key: []byte("permanent"), Lease: 78}, {Key: []byte("deleted"), Lease: 79}}
-		require.NoError(t, lookUpExpiry(ctx, c, pairs))
-		require.Equal(t, time.Hour, pairs[0].TTL)
-		require.WithinDuration(t, time.Now().Add(time.Hour), pairs[0].ExpiresAt, time.Minute)
-		require.Zero(t, pairs[1].ExpiresAt)
-		require.WithinRange(t, pairs[2].ExpiresAt, time.Now().Add(-time.Minute), time.Now())
-	})
 }
 
 // interruptedResponse calls interrupt in the middle of its first write.
@@ -204,59 +202,59 @@ func (w interruptedResponse) Write(p []byte) (int, error) {
 	return n + rest, err
 }
 
-func TestExportReadsAllKeysAtOneRevisionOrFails(t *testing.T) {
+func TestExportReadsAllPrefixesAtOneMomentOrFails(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c := cluster.Client()
 	var rows strings.Builder
 	for i := range 1200 {
-		fmt.Fprintf(&rows, `{"trivet_key":"u/%04d","pad":"%0200d"}`+"\n", i, i)
+		fmt.Fprintf(&rows, `{"trivet_key":"u/%c/%04d","pad":"%0200d"}`+"\n", 'a'+i/600, i, i)
 	}
-	for _, fault := range []struct{ compact, cut bool }{{true, false}, {false, true}, {true, true}} {
-		loadRows(t, cluster, rows.String(), "--key", "{trivet_key}")
-		var once sync.Once
-		member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if inner := w; r.URL.Query().Has("expiry") {
-				w = interruptedResponse{w, &once, func() {
-					deleted, err := c.DeleteRange(t.Context(), client.Prefix("u/"))
-					assert.NoError(t, err)
-					if fault.compact {
-						assert.NoError(t, c.Compact(t.Context(), deleted.Revision))
-					}
-					if fault.cut {
-						conn, _, _ := http.NewResponseController(inner).Hijack()
-						conn.Close()
-					}
-				}}
+	for _, fault := range []struct {
+		compact, cut, expiring bool
+		failure                string
+	}{
+		{compact: true},
+		{compact: true, expiring: true},
+		{cut: true},
+		{cut: true, compact: true, failure: "compacted"},
+		{cut: true, expiring: true, failure: `lacks the expiry of "u/b/held"`},
+	} {
+		for _, prefixes := range [][]string{{"u/"}, {"u/b/", "u/a/", "u/a/0"}} {
+			loadRows(t, cluster, rows.String(), "--key", "{trivet_key}")
+			want := rows.String()
+			if fault.expiring {
+				_, err := c.Put(t.Context(), "u/b/held", []byte("{}"), client.WithExpiresAt(time.Date(2999, 1, 2, 0, 0, 0, 0, time.UTC)))
+				require.NoError(t, err)
+				want += `{"trivet_key":"u/b/held","trivet_expires_at":"2999-01-02T00:00:00Z"}` + "\n"
 			}
-			cluster.Handler(0).ServeHTTP(w, r)
-		}))
-		status, stdout, stderr := exportRows(t, member.URL+","+cluster.Endpoints()[0], "u/")
-		member.Close()
-		if fault.compact && fault.cut {
-			require.Equal(t, cli.ExitUnserved, status)
-			require.Regexp(t, "compacted.*the output is incomplete", stderr)
-		} else {
-			require.Zero(t, status, stderr)
-			require.True(t, rows.String() == stdout, "%+v", fault)
+			var once sync.Once
+			member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if inner := w; r.URL.Query().Has("expiry") {
+					w = interruptedResponse{w, &once, func() {
+						deleted, err := c.DeleteRange(t.Context(), client.Prefix("u/"))
+						assert.NoError(t, err)
+						if fault.compact {
+							assert.NoError(t, c.Compact(t.Context(), deleted.Revision))
+						}
+						if fault.cut {
+							conn, _, _ := http.NewResponseController(inner).Hijack()
+							conn.Close()
+						}
+					}}
+				}
+				cluster.Handler(0).ServeHTTP(w, r)
+			}))
+			status, stdout, stderr := exportRows(t, member.URL, append(prefixes, "--timeout", "1m")...)
+			member.Close()
+			if fault.failure != "" {
+				require.Equal(t, cli.ExitUnserved, status)
+				require.Regexp(t, fault.failure+".*the output is incomplete", stderr)
+			} else {
+				require.Zero(t, status, stderr)
+				require.True(t, want == stdout, "%+v %q", fault, prefixes)
+			}
 		}
 	}
-}
-
-func TestExportReadsAllPrefixesAtTheRevisionOfTheFirst(t *testing.T) {
-	cluster := trivettest.Start(t, trivettest.Nodes(1))
-	const rows = `{"trivet_key":"a/1","n":1}` + "\n" + `{"trivet_key":"b/1","n":1}` + "\n"
-	loadRows(t, cluster, rows, "--key", "{trivet_key}")
-	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if q := r.URL.Query(); q.Has("expiry") && q.Get("prefix") == "b/" {
-			_, err := cluster.Client().Put(t.Context(), "b/1", []byte(`{"n":2}`))
-			assert.NoError(t, err)
-		}
-		cluster.Handler(0).ServeHTTP(w, r)
-	}))
-	defer member.Close()
-	status, stdout, stderr := exportRows(t, member.URL, "b/", "a/")
-	require.Zero(t, status, stderr)
-	require.Equal(t, rows, stdout)
 }
 
 func TestExportRefusesAPatternUnlessKeysBeginWithIt(t *testing.T) {

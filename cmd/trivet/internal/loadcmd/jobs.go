@@ -60,6 +60,12 @@ func parseJobKey[T string | []byte](key T) (queue string, part queuekey.Part, id
 	return queue, part, id, ok && part != queuekey.Settings
 }
 
+// isJobKey reports whether a key is one of those in which a job is stored.
+func isJobKey(key []byte) bool {
+	_, _, _, ok := parseJobKey(key)
+	return ok
+}
+
 // isTimer reports whether the expiry of a key changes a job's state.
 func isTimer(key []byte) bool {
 	_, part, _, ok := parseJobKey(key)
