@@ -1,19 +1,16 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, IndexSpec, Op, Page, Txn, TxnResult } from './types.js' */
+/** @import { Compare, Op, Txn, TxnResult } from './types.js' */
 /** @typedef {{deadline?: number}} Turn A call of `inOrder` has a deadline if it has waited for earlier ones. */
 /** @typedef {{key: string, document: unknown}[]} Documents */
 import { apiProperty } from './api.js';
 import { encodeTxn, keyOf } from './encoding.js';
-import { describe, hasCode } from './errors.js';
-import { warn } from './options.js';
+import { hasCode } from './errors.js';
 import { now } from './time.js';
 import { WriteOrder } from './write-order.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
-/** The index has this in place of an owner that was not recorded. No hash equals it. */
-const unrecorded = '?';
 /** @type {WeakMap<Trivet, WriteOrder>} */
 const writesOf = new WeakMap();
 
@@ -104,32 +101,6 @@ export class SessionKeys {
   }
 
   /**
-   * Yields the documents that have this owner or no recorded one. A logout must not depend on a permission or on free
-   * space, so it yields all documents if it cannot have an index.
-   * @type {(owner: string) => AsyncGenerator<Documents, void, undefined>}
-   */
-  async *pagesOf(owner) {
-    // The name begins with that of Django's index, so that one permission covers both.
-    const index = `${this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-')}.owners`;
-    try {
-      await this.#createIndex(index);
-    } catch (error) {
-      if (hasCode(error, 'unavailable', 'closed')) throw error;
-      warn(`destroyAllOf reads every session, because it cannot create the index ${index}`, describe(error));
-      return yield* this.pages();
-    }
-    await this.#writes.allPending();
-    let after;
-    do {
-      // One query is in key order, so it misses no session whose owner is recorded between two pages.
-      /** @type {Page} */
-      const page = await this.#trivet.queryPage(index, { in: [owner, unrecorded], limit: pageSize, after });
-      yield page.items.flatMap(({ key, value }) => (this.#owns(value) ? { key, document: value } : []));
-      after = page.next;
-    } while (after);
-  }
-
-  /**
    * Yields the documents that `get` can return. Each page reads the current state.
    * @returns {AsyncGenerator<Documents, void, undefined>}
    */
@@ -151,18 +122,6 @@ export class SessionKeys {
       yield items.filter(({ document }) => this.#owns(document));
       if (!page?.more) return;
       start = `${items.at(-1)?.key}\0`;
-    }
-  }
-
-  /** Creates a lenient index, because a strict one would refuse other values below the prefix. @param {string} name */
-  async #createIndex(name) {
-    /** @type {IndexSpec} */
-    const spec = { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text', default: unrecorded }] };
-    try {
-      await this.#trivet.createIndex(name, { ...spec, strict: false });
-    } catch (error) {
-      if (!hasCode(error, 'index_conflict')) throw error;
-      await this.#trivet.createIndex(name, spec); // this also matches a strict index
     }
   }
 

@@ -14,7 +14,7 @@ import { milliseconds } from './duration.js';
 import { baseStore } from './express-session.cjs';
 import { refuseUnknown, withoutNulls } from './options.js';
 import { SessionKeys } from './session-keys.js';
-import { checkStore, digest, storeKey } from './store-key.js';
+import { checkStore, storeKey } from './store-key.js';
 import { warnOnFailure } from './unawaited.js';
 
 const dayMs = 86_400_000;
@@ -22,8 +22,6 @@ const dayMs = 86_400_000;
 const maxTtlMs = 3650 * dayMs;
 /** A page view extends a session only if that moves its end by more than this share of its lifetime. */
 const slack = 1 / 20;
-/** The recorded owner of a session that has no user. It is text, which a strict index of owners requires. */
-const anonymous = '';
 /** A save replaces the saves and renewals that wait before it, and a renewal replaces only renewals. */
 const ranks = { renewal: 1, save: 2 };
 
@@ -126,8 +124,9 @@ export class SessionStore extends EventEmitter {
   }
 
   /**
-   * Ends all sessions of a user, and returns their number. The first call creates an index, and waits until it is ready.
-   * @param {unknown} owner what the option `owner` returned when those sessions were saved
+   * Ends all sessions of a user, and returns their number. It reads every session, and passes each to the option `owner`.
+   * If that throws, the call ends the user's other sessions, and then fails with the first error.
+   * @param {unknown} owner the user's ID
    * @returns {Promise<number>}
    */
   destroyAllOf(owner) {
@@ -165,7 +164,6 @@ export class SessionStore extends EventEmitter {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
     const document = {
-      owner: this.#owner && this.#ownerOf(data),
       // These are JSON text, because a document refuses or changes some of what JSON.stringify accepts.
       data: JSON.stringify(data),
       full_id: key === this.#prefix + id ? undefined : JSON.stringify(id),
@@ -205,27 +203,38 @@ export class SessionStore extends EventEmitter {
     return this.#keys.inOrder(key, (turn) => this.#keys.delete(key, turn));
   }
 
-  /** @param {unknown} owner */
+  /**
+   * Ignores the field `owner` that earlier releases have stored, because another function may have produced it.
+   * @param {unknown} owner
+   */
   async #destroyAllOf(owner) {
-    const hash = hashOwner(owner);
+    const user = ownerText(owner);
     if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
-    if (hash === undefined) throw new TypeError(`the owner is ${owner}`);
+    if (user === undefined) throw new TypeError(`the owner is ${owner}`);
     let ended = 0;
-    for await (const page of this.#keys.pagesOf(hash)) {
+    /** @type {{error: unknown} | undefined} */
+    let failure;
+    for await (const page of this.#keys.pages()) {
       const own = page.filter(({ document }) => {
         const data = sessionOf(document);
-        return data && (Object(document).owner ?? this.#ownerOf(data)) === hash;
+        try {
+          return data && this.#ownerOf(data) === user;
+        } catch (error) {
+          failure ??= { error };
+          return false;
+        }
       });
       ended += (await Promise.all(own.map(({ key }) => this.#delete(key)))).filter(Boolean).length;
     }
+    if (failure) throw failure.error;
     return ended;
   }
 
-  /** Returns the hash of the user that the option `owner` finds, or else of Passport's user. @param {Data} data */
+  /** Returns the user that the option `owner` finds, or else Passport's user. @param {Data} data */
   #ownerOf(data) {
     const user = Object(data).passport?.user;
     const passportId = [user?.id, user].find((id) => id !== undefined && isId(id));
-    return hashOwner(this.#owner?.(/** @type {S} */ (data)) ?? passportId) ?? anonymous;
+    return ownerText(this.#owner?.(/** @type {S} */ (data)) ?? passportId);
   }
 
   /** Yields the sessions in pages, and skips other data below the prefix. */
@@ -299,13 +308,13 @@ function keepsOldCookie(id, data) {
 }
 
 /**
- * Returns a hash, which fits the index whatever the ID is. The number 7 and the string "7" are the same owner.
+ * Returns an ID as text, so the number 7 and the string "7" are the same owner.
  * @param {unknown} id
  */
-function hashOwner(id) {
+function ownerText(id) {
   if (id === undefined || id === null) return undefined;
   if (!isId(id)) throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
-  return digest(String(id));
+  return String(id);
 }
 
 /** An object is an ID only if it has a text of its own, as MongoDB's IDs do. @param {unknown} value */

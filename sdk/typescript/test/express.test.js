@@ -10,7 +10,7 @@ import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
 import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet } from '../src/index.js';
-import { dropIndex, listen } from './site.js';
+import { listen } from './site.js';
 
 const hour = 3_600_000;
 const trivet = new Trivet({ timeout: 60_000 });
@@ -143,8 +143,7 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
   });
 
   test('logs one user out everywhere', async (t) => {
-    const { login, me, store, prefix } = await site(t);
-    t.after(() => dropIndex(trivet, prefix));
+    const { login, me, store } = await site(t);
     const long = `${'x'.repeat(2000)}\ud83d`;
     const others = [await login('bob'), await login(70)];
     const own = [await login(7), await login('7'), await login(long)];

@@ -8,7 +8,7 @@ import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet, TrivetError } from '../src/index.js';
 import { digest } from '../src/store-key.js';
 import { Transport } from '../src/transport.js';
-import { dropIndex, indexOf, setQuota } from './site.js';
+import { setQuota } from './site.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
@@ -21,7 +21,6 @@ function open(t, { prefix = `${randomUUID()}/`, ...options } = {}) {
   const calls = [];
   const client = new Trivet({ timeout: 60_000, onCall: (call) => calls.push(call), ...options });
   t.after(() => client.close());
-  t.after(() => dropIndex(trivet, prefix));
   return { store: new SessionStore(client, { prefix, owner: (data) => data.user }), client, calls, prefix };
 }
 
@@ -103,42 +102,52 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual(await store.ids(), ['kept 1', 'kept 2', 'kept 3']);
   }
 
-  test('logs a user out of the sessions of every release, stored before or after the index', async (t) => {
+  test('logs a user out of the sessions of every release', async (t) => {
     const { store, prefix } = open(t);
     await trivet.put(`${prefix}text`, Buffer.from('not JSON'));
-    for (let round = 0; round < 2; round++) {
-      await fill(store, prefix);
-      await assertLogsOut(store);
-    }
+    await fill(store, prefix);
+    await assertLogsOut(store);
   });
 
-  test('reads only the sessions of the user, even with a strict index', async (t) => {
-    for (const strict of [undefined, true]) {
-      const { store, client, prefix } = open(t);
-      const fields = [{ field: '/owner', type: 'text', default: '?' }];
-      if (strict) await trivet.createIndex(indexOf(prefix), { prefix, fields, strict });
-      const users = ['ann', 'bob', undefined];
-      await Promise.all(users.map((user) => store.set(`of ${user}`, { cookie: {}, user })));
-      const [query, txn] = ['queryPage', 'txn'].map((name) => t.mock.method(client, name).mock);
-      assert.equal(await store.destroyAllOf('ann'), 1);
-      const pages = await Promise.all(query.calls.map(({ result }) => result));
-      assert.deepEqual([pages.map(({ items }) => items.length), txn.callCount()], [[1], 0]);
-    }
+  test('logs a user out by the present owner function, whichever one saved the session', async (t) => {
+    const { store, prefix } = open(t);
+    const save = (id, owner, data) => new SessionStore(trivet, { prefix, owner }).set(id, { ...ann, ...data });
+    const record = (id, owner, data) => trivet.put(prefix + id, { owner, data: JSON.stringify({ ...ann, ...data }) });
+    await Promise.all([
+      save('another field', (data) => data.email, { email: 'ann@example.com' }),
+      save('a misspelled field', (data) => data.userId),
+      save('kept 1', (data) => data.friend, { user: 'bob', friend: 'ann' }),
+      record('recorded for another user', digest('ann@example.com')),
+      record('recorded as anonymous', ''),
+      record('kept 2', digest('ann'), { user: 'bob' }),
+    ]);
+    assert.equal(await store.destroyAllOf('ann'), 4);
+    assert.deepEqual(await store.ids(), ['kept 1', 'kept 2']);
   });
 
-  test('logs a user out without the permission or the room for an index', async (t) => {
-    for (const lacksRoom of [false, true]) {
-      const prefix = `${randomUUID()}/`;
-      const grant = { name: 'web', rules: [{ keys: prefix, right: 'write' }] };
-      const { token } = await trivet.request('POST', '/v1/tokens', { body: grant, repeatable: true });
-      const { store } = open(t, lacksRoom ? { prefix } : { prefix, token });
-      await fill(store, prefix);
-      if (lacksRoom) await setQuota(trivet, prefix, 1, { indexes: true });
-      const warning = t.mock.method(process, 'emitWarning').mock;
-      await assertLogsOut(store);
-      assert.match(warning.calls[0].arguments[0], /reads every session/);
-      warning.restore();
-    }
+  test("reports an owner function that fails, after it has ended the user's other sessions", async (t) => {
+    const { store, prefix } = open(t);
+    await Promise.all([store.set('a', { cookie: {} }), store.set('b', { cookie: {}, account: { id: 7 } })]);
+    const destroyAllOf = (owner) => new SessionStore(trivet, { prefix, owner }).destroyAllOf(7);
+    await assert.rejects(
+      destroyAllOf(async (data) => data.account?.id),
+      /not an object or a promise/,
+    );
+    await assert.rejects(
+      destroyAllOf((data) => data.account.id),
+      /reading 'id'/,
+    );
+    assert.deepEqual(await store.ids(), ['a']);
+  });
+
+  test('logs a user out with no permission beyond its prefix, and with a full quota', async (t) => {
+    const prefix = `${randomUUID()}/`;
+    const grant = { name: 'web', rules: [{ keys: prefix, right: 'write' }] };
+    const { token } = await trivet.request('POST', '/v1/tokens', { body: grant, repeatable: true });
+    const { store } = open(t, { prefix, token });
+    await fill(store, prefix);
+    await setQuota(trivet, prefix, 1);
+    await assertLogsOut(store);
   });
 
   test('applies the writes of a session in the order of their calls', async (t) => {

@@ -18,20 +18,7 @@ export async function listen(t, app) {
   };
 }
 
-/** @type {(prefix: string) => string} */
-export const indexOf = (prefix) => `${prefix.replace(/\/$/, '').replace(/[/:]/g, '-')}.owners`;
-
-/**
- * Drops the index of a session store, if it has one, because a cluster has room for few.
- * @type {(trivet: import('../src/index.js').Trivet, prefix: string) => Promise<void>}
- */
-export async function dropIndex(trivet, prefix) {
-  await trivet.request('DELETE', `/v1/indexes/${indexOf(prefix)}`).catch((error) => {
-    if (error.code !== 'index_not_found') throw error;
-  });
-}
-
-/** @type {(trivet: import('../src/index.js').Trivet, prefix: string, bytes: number, more?: object) => Promise<void>} */
-export async function setQuota(trivet, prefix, bytes, more) {
-  await trivet.request('PUT', '/v1/quotas', { query: { prefix }, body: { limit_bytes: bytes, ...more } });
+/** @type {(trivet: import('../src/index.js').Trivet, prefix: string, bytes: number) => Promise<void>} */
+export async function setQuota(trivet, prefix, bytes) {
+  await trivet.request('PUT', '/v1/quotas', { query: { prefix }, body: { limit_bytes: bytes } });
 }
