@@ -2,6 +2,7 @@
 
 import asyncio
 import fnmatch
+import pickle
 import random
 import tempfile
 import traceback
@@ -104,6 +105,15 @@ class CacheTest(BackendTest):
         with self.assertWarns(CacheKeyWarning):
             self.assertTrue(all(self.cache.add(key, n) for n, key in enumerate(keys)))
             self.assertEqual(list(map(self.cache.get, keys)), list(range(len(keys))))
+
+    def test_stores_a_page_without_padding_and_reads_a_padded_one(self) -> None:
+        key, stored = "views.decorators.cache.cache_header.a", pickle.dumps(["HTTP_COOKIE"], 5)
+        self.cache.set(key, ["HTTP_COOKIE"])
+        (item,) = self.client.list(self.prefix)
+        self.assertEqual(item.value, stored)
+        self.client.put(item.key, stored.ljust(1024, b"\0"))  # as release 0.11 stored it
+        self.assertTrue(self.cache.touch(key, None))
+        self.assertEqual([self.cache.get(key), self.cache.get_many([key])[key]], [["HTTP_COOKIE"]] * 2)
 
     def test_set_returns_nothing_unless_it_has_a_condition(self) -> None:
         results = [self.cache.set("k", 1, nx=True), self.cache.set("k", 2), self.cache.set("k", 3, nx=True)]

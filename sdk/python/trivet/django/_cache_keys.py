@@ -19,7 +19,6 @@ class Key:
     old_name: str | None = None
     """The key that releases before 0.11 gave the same session, which contains its cookie. A delete removes it too."""
     reads_old_name: bool = False
-    is_page: bool = False
     is_only_copy: bool = False
     """The entry is a session that is stored nowhere else, so it is never evicted or dropped."""
     is_rebuilt: bool = False
@@ -44,7 +43,7 @@ def key_for(key: object, name_of: Callable[[object], str]) -> Key:
     """Hashes only a session's ID, so that permissions, quotas and patterns for `KEY_PREFIX` still cover the session."""
     text = key if isinstance(key, str) else ""
     if not (session := _SESSION.fullmatch(text)):
-        return Key(name_of(key), is_page=text.startswith(_PAGE), is_rebuilt=text.startswith((_PAGE, _FRAGMENT)))
+        return Key(name_of(key), is_rebuilt=text.startswith((_PAGE, _FRAGMENT)))
     engine, in_database, session_id = session.groups()
     return Key(
         name_of(key if isinstance(key, _ListedSession) else engine + hashed_name(session_id)),

@@ -20,7 +20,6 @@ from ._clients import LONGEST_TTL, exists, expiring, read, unchanged
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
 _LISTED_AT_ONCE = 5000
 _RAW_BYTES = 4096  # from this size, a single value travels as it is, rather than as Base64 in JSON
-_PAGE_BYTES = 1024
 
 
 def dumps(value: object) -> bytes:
@@ -30,14 +29,6 @@ def dumps(value: object) -> bytes:
 
 def _loads(stored: object) -> Any:
     return pickle.loads(stored) if isinstance(stored, bytes) else stored
-
-
-def _padded(key: Key, value: bytes) -> bytes:
-    """Keeps pages and their small entries for headers, which any visitor can add, out of the size classes of throttles.
-
-    At feature level 12, they would otherwise displace those. Unpickling ignores trailing bytes.
-    """
-    return value.ljust(_PAGE_BYTES, b"\0") if key.is_page and value.startswith(pickle.PROTO) else value
 
 
 def _is_evictable(key: Key, value: bytes) -> bool:
@@ -82,7 +73,7 @@ class Entries:
         """Reports whether the values were stored. A condition applies to a single value. It raises if they do not fit."""
         if sum(map(len, values.values())) > _MAX_REQUEST_BYTES:  # the refusal of a huge request could be lost
             raise TrivetError({"code": "too_large", "detail": "the value exceeds the cluster's limit"})
-        entries = [(await self._locate(k), _padded(k, v), _is_evictable(k, v)) for k, v in values.items()]
+        entries = [(await self._locate(k), v, _is_evictable(k, v)) for k, v in values.items()]
         key, value, evictable = entries[0]
         if len(values) > 1 or len(value) < _RAW_BYTES or (timeout is not None and timeout <= 0):
             puts = [
