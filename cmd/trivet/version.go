@@ -14,7 +14,7 @@ import (
 )
 
 // number is the release that this source is, or will become. docs/design/compatibility.md lists all of them.
-const number = "0.11"
+const number = "0.12"
 
 // release overrides the version, if it is set by -ldflags "-X main.release=v1.2.3".
 var release string

@@ -41,7 +41,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: backup
-          image: trivet:v0.11.0
+          image: trivet:v0.12.0
           imagePullPolicy: IfNotPresent
           args: [backup, run]
           env:

@@ -15,7 +15,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: web
-      image: trivet:v0.11.0
+      image: trivet:v0.12.0
       imagePullPolicy: IfNotPresent
       args: [put, carts/example, hello]
       env:

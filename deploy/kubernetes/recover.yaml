@@ -19,7 +19,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: trivet
-      image: trivet:v0.11.0
+      image: trivet:v0.12.0
       imagePullPolicy: IfNotPresent
       args: [recover, --data, /var/lib/trivet/data, --peers, /recover/peers, --yes=false]
       resources: # as much memory as a member

@@ -17,7 +17,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: trivet
-      image: trivet:v0.11.0
+      image: trivet:v0.12.0
       imagePullPolicy: IfNotPresent
       args: [ARGUMENTS]
       env:

@@ -1,5 +1,5 @@
 # The result of `make image` in your registry. Members, the backup, restores and recoveries all use it.
-image: trivet:v0.11.0
+image: trivet:v0.12.0
 # A secured member unpacks its certificates with this image's sh and tar.
 initImage: busybox:stable
 imagePullPolicy: IfNotPresent

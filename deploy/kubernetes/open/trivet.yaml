@@ -103,7 +103,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: trivet}
       containers:
         - name: trivet
-          image: trivet:v0.11.0
+          image: trivet:v0.12.0
           imagePullPolicy: IfNotPresent
           env:
             - name: TRIVET_ID
