@@ -263,7 +263,7 @@ func WithExpiresAt(t time.Time) LeaseOption {
 }
 
 // WithTTLUntil is [WithTTL] for a TTL that has already begun, such as that of a copied key. The key expires at t
-// at the latest, unless a touch restarts its full TTL first. It needs feature level 13.
+// at the latest, unless a touch restarts its full TTL first.
 func WithTTLUntil(ttl time.Duration, t time.Time) LeaseOption {
 	return LeaseOption{func(p *params) { WithExpiresAt(t).set(p); p.ttl, p.hasTTL = roundTTL(ttl), true }}
 }
@@ -289,7 +289,6 @@ func KeepLease() LeaseOption {
 
 // Evictable lets the cluster delete the key to make room, as a cache would. A later put without this option makes
 // the key ordinary again. Counters, patches, touches and [View.Update] keep the mark.
-// Until all members are upgraded to a release that evicts, the write fails.
 func Evictable() LeaseOption {
 	return LeaseOption{func(p *params) { p.evictable = true }}
 }

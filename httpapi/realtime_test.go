@@ -67,37 +67,3 @@ func TestAReadWaitsForTheClocksOnlyIfItsKeyMayHaveExpired(t *testing.T) {
 	require.Equal(t, 404, d.do("GET", "/v1/kv/short", "").status)
 }
 
-func TestTTLsPauseUntilTheLevelRises(t *testing.T) {
-	d := dataServer{openDoor(t, newSoloNodeAt(store.LevelRealTime-1), Config{})}
-	d.node.advance(t, time.Minute)
-	d.node.unixMS = testDeadlineMS
-	var logged string
-	d.node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-		logged = commands[0].String()
-		return d.node.apply(commands, nil)
-	}
-	requests := map[string]string{
-		"PUT /v1/kv/a?ttl=1m":                 "",
-		"PUT /v1/kv/b?ttl=1m&ttl_pauses=true": "",
-		"POST /v1/txn":                        `{"then":[{"op":"put","key":"c","value":"","ttl":"1m","ttl_pauses":true}]}`,
-	}
-	send := func(request string) response {
-		method, target, _ := strings.Cut(request, " ")
-		r := d.do(method, target, requests[request], "Idempotency-Key: "+strings.ReplaceAll(request, " ", ""))
-		require.Less(t, r.status, 300, r.body)
-		return r
-	}
-	for request := range requests {
-		send(request)
-		require.NotRegexp(t, "ttl_pauses:|real_time:", logged, "a member of the previous release would stop")
-	}
-	require.Contains(t, d.do("PUT", "/v1/kv/d?ttl=1m&expires_at="+testDeadline, "").body, "upgrading")
-
-	raise := &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.LevelRealTime}}
-	_, err := d.node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_Marker{Marker: raise}}}, nil)
-	require.NoError(t, err)
-	for request := range requests {
-		require.Equal(t, "true", send(request).header.Get("Trivet-Replayed"), request)
-	}
-	require.NotContains(t, d.do("GET", "/v1/leases", "").body, "deadline")
-}

@@ -131,7 +131,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		return
 	}
 	if h.Level < store.MinLevel {
-		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.10 or later", h.From, h.Level, n.cfg.ID, store.MinLevel)
+		r.Refused = fmt.Sprintf("member %s supports only feature level %d, and member %s needs %d: upgrade it to release 0.11 or later", h.From, h.Level, n.cfg.ID, store.MinLevel)
 		return
 	}
 	isWitness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)

@@ -91,7 +91,7 @@ func (n *Node) extendTTLs(lead *groupcommit.Leadership, sinceMS uint64) {
 		encoded, _ := command.MarshalVT() // cannot fail
 		return n.awaitProposed(n.proposer.ProposeExpire(lead, encoded))
 	}
-	if n.store.Level() < store.LevelRealTime || !extend(nil) { // the view must include the entries that are in flight
+	if !extend(nil) { // the view must include the entries that are in flight
 		return
 	}
 	view, err := n.store.View(0)
@@ -125,12 +125,9 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 }
 
 // WallTime returns what this member knows of the voters' wall clocks. The leader's decides expires_at, run_at
-// and the real-time deadlines of TTLs. LatestMS is 0 below store.LevelRealTime, whose entries cannot carry it.
+// and the real-time deadlines of TTLs.
 func (n *Node) WallTime() store.WallTime {
 	majority, latest := n.clocks.Read(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock())
-	if n.store.Level() < store.LevelRealTime {
-		latest = 0
-	}
 	return store.WallTime{MajorityMS: min(majority, store.MaxUnixMS), LatestMS: min(latest, store.MaxUnixMS)}
 }
 

@@ -36,9 +36,6 @@ const (
 	QuotaFixed
 )
 
-// Upgraded reports whether the data directory was created by a release with fixed limits.
-func (n *Node) Upgraded() bool { return !n.storage.Sized }
-
 // Resources describes a member's memory and disk. 0 means unknown.
 type Resources struct {
 	// MemoryBytes is the memory that the Go runtime holds. MemoryLimitBytes is Sizing.MemoryBytes.

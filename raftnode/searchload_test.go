@@ -91,7 +91,7 @@ func (r *search) sendCommands(ctx context.Context) {
 			return level > n.store.Level()
 		})
 		for _, c := range commands {
-			c.RealTime = store.StartsTTL(c.GetOp()) && n.store.Level() >= store.LevelRealTime && g.rnd.Intn(4) > 0
+			c.RealTime = store.StartsTTL(c.GetOp()) && n.store.Level() >= store.MinLevel && g.rnd.Intn(4) > 0
 		}
 		ctx, cancel := within(r.timing.RPC)
 		defer cancel()

@@ -115,7 +115,7 @@ func (r *search) touchKeys(ctx context.Context, client int) {
 	for ctx.Err() == nil {
 		key, via := fmt.Appendf(nil, "ttl/%d/%d", client, time.Now().UnixNano()), r.balanced(rnd)
 		time.Sleep(ttl / 50) // virtual
-		if via == nil || via.store.Level() < store.LevelRealTime {
+		if via == nil || via.store.Level() < store.MinLevel {
 			continue
 		}
 		put := wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, TtlMs: uint64(ttl.Milliseconds())}))

@@ -112,18 +112,6 @@ func TestAnOutageCountsAgainstARealTimeTTLOnly(t *testing.T) {
 	})
 }
 
-// A member of the previous release stops at a field that it does not know.
-func TestEntriesHaveNoLatestTimeBelowTheLevel(t *testing.T) {
-	var latest atomic.Uint64
-	runSim(t, 3, func(cfg *Config) {
-		cfg.firstLevel, cfg.HoldLevel = store.LevelRealTime-1, store.LevelRealTime-1
-		cfg.onEntry = func(_ uint64, e *trivetpb.Entry) { latest.Or(e.GetLatestUnixMs()) }
-	}, func(s *sim) {
-		require.Nil(s.t, simPut(s.leader(), "k", "v", time.Second))
-		require.Zero(s.t, latest.Load())
-	})
-}
-
 // To a leader whose host was frozen, and whose clocks did not count the pause, all other clocks seem to jump ahead.
 func TestATTLThatAFrozenLeaderStartsAfterItsPauseLastsInFull(t *testing.T) {
 	const ttl, keys = 10 * time.Second, 2*store.MaxExtended + 1

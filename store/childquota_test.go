@@ -290,8 +290,6 @@ func TestAFullStoreNamesTheUsageCommand(t *testing.T) {
 }
 
 func TestChildQuotasAreBoundedAndNeedTheirLevel(t *testing.T) {
-	level, _ := LevelOf(eachCommand("t/", 1))
-	require.EqualValues(t, levelChildQuotas, level)
 	require.Contains(t, applyOne(t, storeAt(t, levelChildQuotas-1), eachCommand("t/", 1)).GetDetail(), childQuotasFeature)
 	s := storeWithQuota(t, 0)
 	require.Contains(t, applyOne(t, s, eachCommand("t", 1)).GetDetail(), "ends with a slash")

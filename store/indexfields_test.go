@@ -19,11 +19,9 @@ func indexOfTexts(fields string) *trivetpb.Command {
 }
 
 func TestAnIndexHasSixFieldsFromLevel13(t *testing.T) {
-	level, _ := LevelOf(indexOfTexts("abcde"))
-	require.EqualValues(t, levelSixFields, level)
-	require.Contains(t, refused(t, storeAt(t, level-1), 0, trivetpb.Code_BAD_REQUEST, indexOfTexts("abcde")).Detail, "upgraded")
+	require.Contains(t, refused(t, storeAt(t, levelSixFields-1), 0, trivetpb.Code_BAD_REQUEST, indexOfTexts("abcde")).Detail, "upgraded")
 
-	s := storeAt(t, level)
+	s := storeAt(t, levelSixFields)
 	require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, indexOfTexts("abcdefg")).Detail, "1 to 6 fields")
 	fine(t, s, 0, indexOfTexts("abcdef"))
 	do(t, s, putOp("a/1", `{"a":"x","b":"x","c":"x","d":"x","e":"x","f":"2"}`))

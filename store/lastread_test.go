@@ -40,8 +40,6 @@ func TestAReportChangesTheHashButNothingThatAClientReads(t *testing.T) {
 }
 
 func TestAReportNeedsItsLevelAndIsBounded(t *testing.T) {
-	level, _ := LevelOf(readReport("a"))
-	require.EqualValues(t, levelReads, level)
 	refused(t, storeAt(t, levelReads-1), 0, trivetpb.Code_BAD_REQUEST, readReport("a"))
 	for _, keys := range [][]string{slices.Repeat([]string{"a"}, maxReportKeys+1), {strings.Repeat("a", maxReportBytes), "b"}} {
 		refused(t, storeAt(t, Level), 0, trivetpb.Code_BAD_REQUEST, readReport(keys...))

@@ -27,7 +27,7 @@ const Level = 13
 // MinLevel is the highest feature level of the previous release. Peers must support it, and this version serves
 // requests only from it on. Every leader raises the state to it with its term-start entry. Only the state machine
 // knows the levels below it, because stored logs and archives have entries of those levels.
-const MinLevel = 12
+const MinLevel = 13
 
 // The first level with each feature. These are part of the state machine and must never change.
 const (
@@ -195,24 +195,7 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
-func LevelOf(c *trivetpb.Command) (level uint64, what string) {
-	if what := realTimeIn(c.GetOp()); what != "" {
-		return LevelRealTime, what
-	}
-	if c.GetReadReport() != nil {
-		return levelReads, readReportsFeature
-	}
-	if hasManyFields(c.GetIndexCreate()) {
-		return levelSixFields, manyFieldsFeature
-	}
-	if what := nextPagesIn(c.GetOp()); what != "" {
-		return levelWholeChecks, what
-	}
-	if c.GetQuotaSet().GetEach() {
-		return levelChildQuotas, childQuotasFeature
-	}
-	return MinLevel, "writes"
-}
+func LevelOf(*trivetpb.Command) (level uint64, what string) { return MinLevel, "writes" }
 
 // level12In returns what in the operation needs level 12; "" if nothing does.
 func level12In(op *trivetpb.Op) string {

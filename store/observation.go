@@ -106,16 +106,6 @@ func hadNextPage(seen *trivetpb.Observation) bool {
 	return seen.GetNextKeys() != nil || seen.GetNextEntries() != nil
 }
 
-// nextPagesIn returns what in the operation needs levelWholeChecks; "" if nothing does.
-func nextPagesIn(op *trivetpb.Op) string {
-	for _, c := range op.GetTxn().GetIf() {
-		if hadNextPage(c.GetUnchanged()) {
-			return "checks that cover the next page"
-		}
-	}
-	return inBranches(op, nextPagesIn)
-}
-
 // unchanged evaluates a comparison with an observation. The result is invalid if the budget is exhausted.
 func (r *reading) unchanged(c *trivetpb.Compare) bool {
 	var x *index

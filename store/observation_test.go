@@ -209,15 +209,11 @@ func TestACheckOfAnEarlierLevelFailsUnlessItsPageIsEmpty(t *testing.T) {
 	old := checks()
 	empty, _ := view(t, s, 0).Observe(PrefixRange([]byte("b/")), nil)
 	for _, check := range old {
-		level, _ := LevelOf(opCommand(checkedOp(check)))
-		require.EqualValues(t, MinLevel, level)
 		require.True(t, stillHolds(t, s, check))
 	}
 	apply(t, s, levelEntry(levelWholeChecks))
 	require.True(t, stillHolds(t, s, empty))
 	for i, check := range checks() {
-		level, _ := LevelOf(opCommand(txnOp(checkedOp(check))))
-		require.EqualValues(t, levelWholeChecks, level)
 		require.True(t, stillHolds(t, s, check))
 		require.False(t, stillHolds(t, s, old[i]))
 	}

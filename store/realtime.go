@@ -206,8 +206,8 @@ func StartsTTL(op *trivetpb.Op) bool {
 	return false
 }
 
-// realTimeIn returns what in the operation needs LevelRealTime; "" if nothing does. It ignores ttl_pauses, which
-// the gate removes below that level.
+// realTimeIn returns what in the operation needs LevelRealTime; "" if nothing does. It ignores ttl_pauses, because
+// every TTL pauses below that level.
 func realTimeIn(op *trivetpb.Op) string {
 	if put := op.GetPut(); put != nil {
 		if put.TtlMs != 0 && put.ExpiresAtMs != 0 {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -42,9 +41,6 @@ type Gate struct {
 	// keys; see freeExpiries.
 	expiryTurn chan struct{}
 	deletions  deletionLog
-	// firstRaiseBy returns when requests stop waiting in hasRealTime, counted from the first wait. The replicated
-	// clock alone cannot end those waits, because it stands still while they time out.
-	firstRaiseBy func() time.Time
 	// levelOf is store.LevelOf. Tests replace it to simulate the commands of a later level.
 	levelOf func(*trivetpb.Command) (level uint64, what string)
 }
@@ -54,7 +50,6 @@ func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	return &Gate{
 		node: node, requireToken: requireToken, log: log, CPU: cpushare.New(), levelOf: store.LevelOf,
 		unknownTokens: rate.NewLimiter(UnknownTokensPerSecond, UnknownTokensAtOnce), expiryTurn: make(chan struct{}, 1),
-		firstRaiseBy: sync.OnceValue(func() time.Time { return time.Now().Add(firstRaiseWait) }),
 	}
 }
 
@@ -85,7 +80,8 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	if ranged {
 		before = g.node.Store().Revision()
 	}
-	results, err := g.node.Propose(ctx, g.markTTLs(ctx, commands))
+	markTTLs(commands)
+	results, err := g.node.Propose(ctx, commands)
 	if err != nil {
 		return nil, g.Problem(err, true)
 	}

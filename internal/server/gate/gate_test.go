@@ -87,18 +87,3 @@ func TestACommandOfALaterLevelWaitsForThatLevelInANewCluster(t *testing.T) {
 		require.Nil(t, results[0].Problem)
 	})
 }
-
-// Requests that time out write no entry, so they leave the replicated clock of an idle cluster where it is.
-func TestTTLsStopWaitingForALevelThatIsHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g, _ := newUpgradingGate(0)
-		waits := func() bool {
-			ctx, cancel := context.WithTimeout(t.Context(), firstRaiseWait*3/4)
-			defer cancel()
-			require.False(t, g.hasRealTime(ctx))
-			return ctx.Err() != nil
-		}
-		require.True(t, waits())
-		require.False(t, waits())
-	})
-}

@@ -26,8 +26,8 @@ type Identity struct {
 	ID      string `json:"id"`
 	// Origin is the provisional cluster ID that the member used before the bootstrap (raftconf/clusterid.go).
 	Origin string `json:"origin,omitempty"`
-	// Sized is set if the directory was created by a release that derives its limits from memory and disk size
-	// (see raftnode.Node.Upgraded).
+	// Sized is read only by releases up to 0.11, which do not fit their limits on clients to the memory without it.
+	// A rollback needs it.
 	Sized bool `json:"sized,omitempty"`
 	// FirstLevel is the feature level of the release that created the directory; 0 if that release predates
 	// level 8.

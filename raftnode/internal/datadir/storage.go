@@ -29,8 +29,7 @@ type Storage struct {
 	StableWhere     string // the stable store's path, for errors
 	Snapshots       raft.SnapshotStore
 	SnapWhere       string
-	// Sized and FirstLevel are read from member.json.
-	Sized      bool
+	// FirstLevel is read from member.json.
 	FirstLevel uint64
 	// Fresh is set if the stores were just created.
 	Fresh bool
@@ -164,7 +163,6 @@ func openStores(dir *Dir, id *Identity, fresh bool, openWAL func(string, hclog.L
 	s = &Storage{
 		Cluster:       id.Cluster,
 		Origin:        id.Origin,
-		Sized:         id.Sized,
 		FirstLevel:    id.FirstLevel,
 		RecoveredFrom: id.RecoveredFrom,
 

@@ -25,11 +25,6 @@ type sizingFlags struct {
 	history                            time.Duration
 	historyRevisions                   uint64
 	autoCompact                        bool
-
-	// keepsClientLimits is set on a member upgraded from an earlier release, unless it has --quota auto. Its
-	// limits on clients then do not scale with memory, because existing clients may rely on the old fixed
-	// limits.
-	keepsClientLimits bool
 }
 
 // autoSize is a flag that takes a size or "auto".
@@ -107,19 +102,11 @@ func (f *sizingFlags) warn(log *slog.Logger) {
 	}
 }
 
-// clientMemory returns the memory size by which the limits on clients are scaled, or 0 if they are not scaled.
-func (f *sizingFlags) clientMemory() uint64 {
-	if f.keepsClientLimits {
-		return 0
-	}
-	return memlimit.Own()
-}
-
 // bufferBytes returns the limit in bytes of each budget for requests or responses in flight.
-func (f *sizingFlags) bufferBytes() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
+func (f *sizingFlags) bufferBytes() int64 { return int64(sizing.Scale(256<<20, memlimit.Own())) }
 
 // concurrencyLimit returns a limit on connections, requests or streams: full, or less on a machine with little
 // memory.
 func (f *sizingFlags) concurrencyLimit(full int) int {
-	return int(sizing.Least(uint64(full), sizing.Connections(f.clientMemory())))
+	return int(sizing.Least(uint64(full), sizing.Connections(memlimit.Own())))
 }

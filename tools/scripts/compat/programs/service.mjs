@@ -1,4 +1,4 @@
-// A service written against the TypeScript client of release 0.10. If its output changes, correct the client or the server.
+// A service written against the TypeScript client of release 0.11. If its output changes, correct the client or the server.
 import { PermanentError, Trivet, TrivetError } from 'trivet-client';
 
 const client = new Trivet({ timeout: 60_000 });
