@@ -34,6 +34,44 @@ func TestSimAutomaticQuotaFitsTheMemoryOfAQuorumOfVoters(t *testing.T) {
 	})
 }
 
+func TestSimMemoryLowersAFixedQuotaOnlyIfItIsNewlySet(t *testing.T) {
+	const MiB = 1 << 20
+	restart := func(s *sim) uint64 {
+		for _, id := range []string{"n1", "n2", "n3"} {
+			s.crash(id)
+			s.start(id)
+			time.Sleep(10 * time.Second)
+		}
+		return s.leader().store.Stats().Quota() / MiB
+	}
+	var quota uint64
+	var limits *Sizing
+	configure := func(c *Config) { c.Quota, c.Sizing = quota, limits }
+	fixed := &Sizing{MemoryBytes: 512 * MiB, Quota: QuotaFixed}
+
+	quota, limits = 1024*MiB, nil // like an earlier release, these members ignore their memory
+	runSim(t, 3, configure, func(s *sim) {
+		s.converge()
+		limits = fixed
+		require.EqualValues(s.t, 1024, restart(s), "an upgrade")
+		require.EqualValues(s.t, 1024, restart(s), "a restart after the upgrade")
+		quota = 2048 * MiB
+		require.EqualValues(s.t, 192, restart(s), "a new size")
+		require.EqualValues(s.t, 192, restart(s), "a restart with that size")
+		limits = &Sizing{MemoryBytes: 8192 * MiB, Quota: QuotaFixed}
+		require.EqualValues(s.t, 2048, restart(s), "more memory")
+		limits = &Sizing{MemoryBytes: 512 * MiB, Quota: QuotaAutomatic}
+		require.EqualValues(s.t, 128, restart(s))
+		limits = fixed
+		require.EqualValues(s.t, 192, restart(s), "a fixed quota after an automatic one")
+	})
+	quota = 0
+	runSim(t, 3, configure, func(s *sim) {
+		time.Sleep(10 * time.Second)
+		require.EqualValues(s.t, 192*MiB, s.leader().store.Stats().Quota(), "a new cluster without a quota")
+	})
+}
+
 func TestSimFullDisksRefusePutsBeforeTheyReachTheLog(t *testing.T) {
 	runSim(t, 1, nil, func(s *sim) {
 		n := s.leader()

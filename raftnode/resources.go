@@ -32,7 +32,8 @@ const (
 	QuotaDefault QuotaMode = iota
 	// QuotaAutomatic follows the memory limits and disk sizes of a quorum.
 	QuotaAutomatic
-	// QuotaFixed uses Config.Quota.
+	// QuotaFixed uses Config.Quota. A newly set one is lowered to what the memory of a quorum can hold without
+	// any margin.
 	QuotaFixed
 )
 

@@ -89,6 +89,9 @@ func Capacity(memory, disk, reserved uint64) uint64 {
 // and locks, are derived from it.
 func BaseCapacity(memory, disk uint64) uint64 { return Capacity(memory, disk, UnknownReserve) }
 
+// MaxFixedQuota returns the live data that a member's memory can hold without the safety margins of Capacity.
+func MaxFixedQuota(memory uint64) uint64 { return 2 * min(BaseCapacity(memory, 0), math.MaxInt64) }
+
 // History returns how many bytes of history to retain, given a member's BaseCapacity, its Capacity and the live
 // data. The limit drops once the data exceeds three quarters of the capacity, so the history shrinks before
 // writes are refused.

@@ -11,4 +11,5 @@
 //  3. Planning again with the same reports changes nothing, so a steady cluster writes no entries.
 //  4. A member drops out only while a quorum of ready voters does not share its shortage, and returns by itself.
 //  5. A restart does not shorten the history for a minority's disks.
+//  6. An upgrade does not lower a fixed quota.
 package capacity

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"trivet/internal/sizing"
@@ -19,6 +20,14 @@ const (
 	minLimitBytes = 1 << 20
 	// smallHistoryBytes is the history limit for a member with 512 MiB of memory.
 	smallHistoryBytes = 24 << 20
+)
+
+// The memory lowers a fixed quota only if that was set by a release with this rule, because a cluster may already
+// hold more under an earlier one. The cause in store.Capacity.LimitedBy records for later leaders that the rule
+// applies, so it ends with byMemory even while the free disk space lowers the quota further.
+const (
+	byMemory     = "the memory of the voters"
+	thenByMemory = ", and then by " + byMemory
 )
 
 // voterResources is a voter's report of its memory, disk space and readiness. Resources is nil if the voter did
@@ -110,7 +119,10 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	}
 	if c.Automatic && c.MemoryBytes > 0 {
 		empty := store.Stats{Settings: now.Settings} // without ReservedBytes, which the state machine subtracts itself
-		lower(empty.CapacityOf(c.MemoryBytes, 0), "the memory of the voters")
+		lower(empty.CapacityOf(c.MemoryBytes, 0), byMemory)
+	}
+	if bounded := cfg.newQuota || was.Automatic || strings.HasSuffix(was.LimitedBy, byMemory); !c.Automatic && bounded && c.MemoryBytes > 0 {
+		lower(sizing.MaxFixedQuota(c.MemoryBytes), byMemory)
 	}
 	if c.Automatic && c.DiskBytes > 0 {
 		lower(now.CapacityOf(0, c.DiskBytes), "the disk size of the voters")
@@ -124,7 +136,10 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 		fits := withHysteresis(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest
 		if fits == was.QuotaBytes {
-			cause = was.LimitedBy
+			cause = strings.TrimSuffix(was.LimitedBy, thenByMemory)
+		}
+		if !c.Automatic && c.QuotaBytes != 0 && cause != byMemory {
+			cause += thenByMemory
 		}
 		lower(fits, cause)
 		base, capacity = min(base, fits), min(capacity, fits)

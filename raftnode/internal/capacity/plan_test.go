@@ -48,6 +48,24 @@ func TestPlannedQuotaAndHistoryFollowTheVotersResources(t *testing.T) {
 	}
 }
 
+func TestTheMemoryKeepsLoweringANewFixedQuotaAfterTheDisksHaveLoweredItFurther(t *testing.T) {
+	const MiB = 1 << 20
+	for _, quota := range []uint64{0, sizing.MaxQuota} {
+		now := store.Stats{Settings: store.Settings{QuotaBytes: quota}}
+		plan := func(policy Policy, roomMiB uint64) uint64 {
+			voters := []voterResources{{"n1", &trivetpb.Resources{MemoryLimitBytes: 512 * MiB, DiskRoomBytes: roomMiB * MiB}, true}}
+			now.Settings.Capacity = planCapacity(policy, now, voters)
+			require.Equal(t, now.Settings.Capacity, planCapacity(Policy{}, now, voters), "the next leader agrees")
+			return now.Quota() / MiB
+		}
+		require.EqualValues(t, 40, plan(Policy{}, 50))
+		require.EqualValues(t, 800, plan(Policy{}, 1000), "an earlier quota does not follow the memory")
+		require.EqualValues(t, 192, plan(Policy{newQuota: true}, 1000))
+		require.EqualValues(t, 40, plan(Policy{}, 50))
+		require.EqualValues(t, 192, plan(Policy{}, 1000))
+	}
+}
+
 func TestJobRetryBytesReduceTheDiskQuota(t *testing.T) {
 	voters := []voterResources{{"n1", &trivetpb.Resources{DiskRoomBytes: 50 << 20}, true}}
 	for retries, quota := range map[uint64]uint64{0: 40 << 20, 10 << 20: 30 << 20, 60 << 20: minLimitBytes} {

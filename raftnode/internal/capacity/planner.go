@@ -43,6 +43,9 @@ type Policy struct {
 	Automatic, Inherit bool
 	// HistoryBytes limits the history. If it is 0, the limit is derived from the voters' resources.
 	HistoryBytes uint64
+
+	// newQuota is set if a term-start entry of this member has changed the configured quota.
+	newQuota bool
 }
 
 // Config holds a Planner's constants.
@@ -64,6 +67,8 @@ type Planner struct {
 	cfg      Config
 	member   Member
 	shortage atomic.Pointer[string] // why this member has dropped out; see DroppedOut
+	newQuota atomic.Bool            // see BeginTerm
+	wake     chan struct{}          // makes keepCapacity plan at once; capacity 1
 
 	mu          sync.Mutex
 	silentSince map[string]time.Time // when each voter stopped responding; kept only while this member leads
@@ -71,7 +76,26 @@ type Planner struct {
 
 // New returns a Planner that works until ctx is done.
 func New(ctx context.Context, cfg Config, member Member) *Planner {
-	return &Planner{ctx: ctx, cfg: cfg, member: member}
+	return &Planner{ctx: ctx, cfg: cfg, member: member, wake: make(chan struct{}, 1)}
+}
+
+// BeginTerm is called once this member leads, with the settings from before its term-start entry. If that entry has
+// created the cluster or changed its quota, the Planner fits the quota to the voters at once. It does not block.
+func (p *Planner) BeginTerm(before store.Settings) {
+	if before.Level == 0 || before.QuotaBytes != p.cfg.QuotaBytes {
+		p.newQuota.Store(true)
+		select {
+		case p.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// policy returns Config.Policy, which must not be nil, with what BeginTerm has learned.
+func (p *Planner) policy() Policy {
+	policy := *p.cfg.Policy
+	policy.newQuota = p.newQuota.Load()
+	return policy
 }
 
 // Start starts the background goroutines. Raft must be running.
@@ -109,6 +133,7 @@ func (p *Planner) keepCapacity() {
 	for {
 		select {
 		case <-time.After(Interval):
+		case <-p.wake:
 		case <-p.ctx.Done():
 			return
 		}
@@ -137,7 +162,7 @@ func (p *Planner) Measure() store.Capacity {
 	if p.restarting(voters) {
 		plan = planDuringRestart
 	}
-	return plan(*p.cfg.Policy, p.cfg.Store.Stats(), voters)
+	return plan(p.policy(), p.cfg.Store.Stats(), voters)
 }
 
 // RestartGrace is how long an unresponsive voter is expected to return. After that, the history shrinks to fit
@@ -214,7 +239,7 @@ func (p *Planner) CheckPromotion(ctx context.Context, id string) error {
 	if why := shortage(&now, member.Resources, dropOutMargin, func() []voterResources { return voters }); why != "" {
 		return fmt.Errorf("member %s remains a replica: %s", id, why)
 	}
-	before, after := plannedQuota(*p.cfg.Policy, now, voters), plannedQuota(*p.cfg.Policy, now, append(voters, member))
+	before, after := plannedQuota(p.policy(), now, voters), plannedQuota(p.policy(), now, append(voters, member))
 	if after != 0 && withHysteresis(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
 		return fmt.Errorf("member %s remains a replica: its memory or disk would lower the quota to %d MiB, and the cluster holds %d MiB", id, after>>20, ceilMiB(now.Bytes))
 	}

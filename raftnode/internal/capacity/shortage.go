@@ -2,7 +2,6 @@ package capacity
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"trivet/internal/sizing"
@@ -34,7 +33,7 @@ const dropOutMargin = 1.0 / 8
 func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	memory := demand{now.Bytes, now.CapacityOf(r.GetMemoryLimitBytes(), 0), "memory"}
 	if !now.Settings.Capacity.Automatic { // with a fixed quota, the operator has waived the safety margins
-		memory.has = 2 * min(sizing.BaseCapacity(r.GetMemoryLimitBytes(), 0), math.MaxInt64)
+		memory.has = sizing.MaxFixedQuota(r.GetMemoryLimitBytes())
 	}
 	// Count deleted values only up to the history's size. Any excess leaves the history as other writes arrive,
 	// and should not keep a member out of service until then.

@@ -158,12 +158,13 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	}
 	leaders = slices.Compact(slices.Sorted(slices.Values(leaders)))
 	add("leader", cmp.Or(strings.Join(leaders, ", "), "none"), len(leaders) != 1, "!start a quorum of voters and check trivet status")
-	voters := 0
+	var memories []uint64
 	for _, m := range members {
 		if m.Role == "voter" {
-			voters++
+			memories = append(memories, m.Resources.MemoryLimitBytes)
 		}
 	}
+	voters := len(memories)
 	gone := s.describeDownVoters()
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	for _, n := range s.Nodes {
@@ -182,6 +183,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	if memory > 0 || disk >= sizing.MinDisk {
 		findings = append(findings, doctor.Capacity(held, quota, memory, disk))
 	}
+	findings = append(findings, doctor.ExcessQuota(quota, memories)...)
 	for _, n := range s.Nodes {
 		if n.Health == healthOK {
 			findings = append(findings, examineTokens(ctx, c, n.Endpoint, timeout)...)

@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"fmt"
+	"math"
+	"slices"
 
 	"trivet/internal/manual"
 	"trivet/internal/sizing"
@@ -20,4 +22,28 @@ func Capacity(data Data, quota, memory, disk uint64) Finding {
 		found += "; the quota allows more than the smallest member can hold, which --quota auto prevents for a quorum of voters"
 	}
 	return judged("capacity", found, live > limit/5*4, "delete keys, add memory or disk space, or raise a fixed --quota; see "+manual.Page("sizing.md"))
+}
+
+// ExcessQuota returns a warning if the quota (0 for none) exceeds what the memory of a quorum can hold. memories has
+// each voter's memory limit, or 0 if that is unknown. Only a quota that an earlier release has set can be that large,
+// or one that was set while the members had more memory.
+func ExcessQuota(quota uint64, memories []uint64) []Finding {
+	if len(memories) == 0 {
+		return nil
+	}
+	var bounds []uint64
+	for _, memory := range memories {
+		bounds = append(bounds, sizing.MaxFixedQuota(memory))
+	}
+	slices.Sort(bounds)
+	bound := bounds[(len(bounds)-1)/2]
+	if bound >= math.MaxInt64 || quota != 0 && quota <= bound {
+		return nil
+	}
+	limit := "unlimited"
+	if quota != 0 {
+		limit = bytes(int64(quota))
+	}
+	found := fmt.Sprintf("%s, but the memory of a quorum can hold at most %s, so writes can exhaust it", limit, bytes(int64(bound)))
+	return []Finding{judged("quota", found, true, "add memory, or check that the data fits and start the members with --quota auto; see "+manual.Page("sizing.md"))}
 }

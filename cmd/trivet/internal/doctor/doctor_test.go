@@ -45,3 +45,14 @@ func TestCapacityCheckWarnsNearTheQuotaMemoryOrDiskLimit(t *testing.T) {
 	require.Equal(t, OK, Capacity(Data{100 << 20, 0}, 8<<30, memory, 0).Level)
 	require.Equal(t, Warning, Capacity(Data{100 << 20, 30 << 20}, 8<<30, memory, 0).Level)
 }
+
+func TestAQuotaIsExcessiveOnlyIfAQuorumLacksTheMemory(t *testing.T) {
+	const small, large, unknown = 512 << 20, 32 << 30, 0
+	for _, quota := range []uint64{0, 193 << 20} {
+		require.Equal(t, Warning, ExcessQuota(quota, []uint64{small, large, small})[0].Level)
+		require.Len(t, ExcessQuota(quota, []uint64{small, large, small, large}), 1)
+		require.Empty(t, ExcessQuota(quota, []uint64{small, unknown, unknown}))
+	}
+	require.Empty(t, ExcessQuota(192<<20, []uint64{small}))
+	require.Empty(t, ExcessQuota(8<<30, []uint64{small, large, large}))
+}

@@ -49,7 +49,7 @@ func (s *autoSize) String() string {
 }
 
 func (f *sizingFlags) add(flags *pflag.FlagSet) {
-	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; auto follows the memory and disks of a quorum, up to 8GiB; if unset, a cluster created by an earlier release keeps 8GiB; the leader's setting applies cluster-wide")
+	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for as much as fits; auto follows the memory and disks of a quorum, up to 8GiB; if unset, a cluster created by an earlier release keeps 8GiB; the leader's setting applies cluster-wide")
 	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions; the leader's history settings apply cluster-wide")
 	flags.Uint64Var(&f.historyRevisions, "history-revisions", store.DefaultHistoryRevisions, "maximum number of old revisions")
 	flags.Var(&f.historyBytes, "history-bytes", "maximum size of old revisions, up to 512MiB; auto follows the memory and disks of a quorum")
@@ -94,11 +94,8 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 
 // warn logs a fixed quota that is probably a mistake.
 func (f *sizingFlags) warn(log *slog.Logger) {
-	switch quota, fits := uint64(f.quota.Size), sizing.Capacity(memlimit.Own(), 0, 0); {
-	case quota > 0 && quota < 4<<10:
+	if quota := uint64(f.quota.Size); quota > 0 && quota < 4<<10 {
 		log.Warn("--quota leaves room for almost no data; is its unit missing?", "quota_bytes", quota)
-	case quota > fits:
-		log.Warn("--quota exceeds what this member's memory can safely hold", "quota_bytes", quota, "capacity_bytes", fits)
 	}
 }
 
