@@ -27,15 +27,12 @@ tests:
         exp_samples:
           - {labels: '{alertname="TrivetPoolEmpty",pool="empty"}', value: 1}
           - {labels: '{alertname="TrivetPoolUnowned",pool="drained"}', value: 1}
-  - name: a full cache is healthy, and other full prefixes are not
+  - name: a prefix is healthy if evictable keys fill it, whatever its name
     interval: 1m
     input_series:
       - {series: 'trivet_prefix_bytes{prefix="cache/"}', values: 95x20}
       - {series: 'trivet_prefix_evictable_bytes{prefix="cache/"}', values: 0x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="cache/"}', values: 100x20}
-      - {series: 'trivet_prefix_bytes{prefix="shop/cache/pages/"}', values: 95x20}
-      - {series: 'trivet_prefix_evictable_bytes{prefix="shop/cache/pages/"}', values: 0x20}
-      - {series: 'trivet_prefix_quota_bytes{prefix="shop/cache/pages/"}', values: 100x20}
       - {series: 'trivet_prefix_bytes{prefix="pages/"}', values: 95x20}
       - {series: 'trivet_prefix_evictable_bytes{prefix="pages/"}', values: 90x20}
       - {series: 'trivet_prefix_quota_bytes{prefix="pages/"}', values: 100x20}
@@ -46,9 +43,6 @@ tests:
       - {series: 'trivet_data_bytes{instance="small"}', values: 95x20}
       - {series: 'trivet_evictable_bytes{instance="small"}', values: 25x20}
       - {series: 'trivet_capacity_bytes{instance="small"}', values: 80x20}
-      - {series: 'trivet_prefix_bytes{prefix="geocache/"}', values: 95x20}
-      - {series: 'trivet_prefix_evictable_bytes{prefix="geocache/"}', values: 0x20}
-      - {series: 'trivet_prefix_quota_bytes{prefix="geocache/"}', values: 100x20}
       - {series: 'trivet_prefix_children_near_quota{prefix="cache/"}', values: 3x20}
       - {series: 'trivet_prefix_children_near_quota{prefix="comments/"}', values: 3x20}
       - {series: 'trivet_prefix_children_near_quota{prefix="tickets/"}', values: 0x20}
@@ -56,11 +50,12 @@ tests:
       - expr: group by (prefix) (ALERTS{alertname="TrivetChildQuota", alertstate="firing"})
         eval_time: 20m
         exp_samples:
+          - {labels: '{prefix="cache/"}', value: 1}
           - {labels: '{prefix="comments/"}', value: 1}
       - expr: group by (prefix) (ALERTS{alertname="TrivetQuota", alertstate="firing"})
         eval_time: 20m
         exp_samples:
-          - {labels: '{prefix="geocache/"}', value: 1}
+          - {labels: '{prefix="cache/"}', value: 1}
       - expr: group by (instance) (ALERTS{alertname="TrivetCapacity", alertstate="firing"})
         eval_time: 20m
         exp_samples:

@@ -79,17 +79,17 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Token name {{ or $labels.name \"(none)\" }} holds {{ $value | humanizePercentage }} of the limit on {{ $labels.resource }}."}
-      # A cache normally fills its quota. trivet doctor ignores the same keys.
+      # Evictable keys normally fill their quota. trivet doctor ignores them too.
       - alert: TrivetQuota
         expr: >-
           max by (job, prefix) (
           (trivet_data_bytes - trivet_evictable_bytes) / (trivet_quota_bytes > 0) or
-          (trivet_prefix_bytes - trivet_prefix_evictable_bytes) / trivet_prefix_quota_bytes{prefix!~"(.*/)?cache/.*"}) > 0.8
+          (trivet_prefix_bytes - trivet_prefix_evictable_bytes) / trivet_prefix_quota_bytes) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}
       - alert: TrivetChildQuota
-        expr: max by (job, prefix) (trivet_prefix_children_near_quota{prefix!~"(.*/)?cache/.*"}) > 0
+        expr: max by (job, prefix) (trivet_prefix_children_near_quota) > 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Children of {{ $labels.prefix }} that use at least 80 % of their quota: {{ $value }}. trivet usage {{ $labels.prefix }} lists them."}

@@ -15,10 +15,6 @@ import (
 // quotaNoticePercent is the usage from which a prefix quota is reported.
 const quotaNoticePercent = 80
 
-// isCache reports whether a prefix is that of a cache, which normally fills its quota even if its keys are not
-// evictable. The alert TrivetQuota has the same rule.
-func isCache(prefix string) bool { return strings.Contains("/"+prefix, "/cache/") }
-
 // examineQuotas reports the prefix quotas that are nearly full of keys that are not evictable.
 func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -34,7 +30,7 @@ func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, t
 		}
 		parent := q.Prefix[:strings.LastIndexByte(strings.TrimSuffix(q.Prefix, "/"), '/')+1]
 		switch percent := 100 * float64(q.Used-q.Evictable) / float64(q.Limit); {
-		case isCache(q.Prefix), q.Override && parents[parent]: // the finding of its parent counts it
+		case q.Override && parents[parent]: // the finding of its parent counts it
 		case q.NearLimit > 0:
 			findings = append(findings, doctor.Finding{
 				What: "children of " + connect.Printable(q.Prefix), Level: doctor.Warning,

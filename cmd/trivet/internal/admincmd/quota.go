@@ -3,9 +3,11 @@ package admincmd
 import (
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -98,6 +100,9 @@ for comments/. A quota on one child overrides it.`,
 	indexes := cmd.Flags().Bool("indexes", false, "count the keys' index entries too; an existing quota keeps its setting unless this is given")
 	each := cmd.Flags().Bool("each", false, "limit each child of PREFIX, which must end with a slash, instead of their total")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(_ *cobra.Command, args []string) error {
+		if strings.Contains(args[0], "*") {
+			return cli.Failf(cli.ExitUsage, "PREFIX has no wildcards, so no quota was set: omit the star, and pass --each to limit each child of the prefix; only the HTTP API sets a quota on a literal star")
+		}
 		size, err := units.ParseSize(args[1])
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "SIZE: %w", err)
@@ -128,9 +133,32 @@ func newQuotaRemove() *cobra.Command {
 		if *each {
 			return changeQuota(f, http.MethodDelete, args[0], true, nil, "is no longer limited, unless it has a quota of its own")
 		}
-		return changeQuota(f, http.MethodDelete, args[0], false, nil, "no longer has a quota of its own")
+		err := changeQuota(f, http.MethodDelete, args[0], false, nil, "no longer has a quota of its own")
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Code == "not_found" && limitsEachChild(f, args[0]) {
+			return fmt.Errorf("%w, but each of its children has one: pass --each to remove that", err)
+		}
+		return err
 	})
 	return cmd
+}
+
+// limitsEachChild reports whether the prefix is known to have a quota for each child.
+func limitsEachChild(f *connect.Flags, prefix string) bool {
+	list, _ := listQuotas(f) // without the list, an error only lacks a hint
+	for _, q := range list.Quotas {
+		if q.Each && q.Prefix == prefix {
+			return true
+		}
+	}
+	return false
+}
+
+func listQuotas(f *connect.Flags) (list quotasJSON, err error) {
+	response, err := f.Send(client.JSONRequest{Method: http.MethodGet, Path: quotasPath})
+	if err == nil {
+		err = json.Unmarshal(response, &list)
+	}
+	return list, err
 }
 
 func changeQuota(f *connect.Flags, method, prefix string, each bool, body []byte, outcome string) error {
@@ -160,12 +188,8 @@ func newQuotaList() *cobra.Command {
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
-		response, err := f.Send(client.JSONRequest{Method: http.MethodGet, Path: quotasPath})
+		list, err := listQuotas(f)
 		if err != nil {
-			return err
-		}
-		var list quotasJSON
-		if err := json.Unmarshal(response, &list); err != nil {
 			return err
 		}
 		if f.JSON {
