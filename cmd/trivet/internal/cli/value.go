@@ -11,7 +11,8 @@ import (
 	"trivet/store"
 )
 
-// Value returns args[1], or standard input if that argument is missing or "-".
+// Value returns args[1], or standard input if that argument is missing or "-". It refuses empty input, because a
+// command that fails before a pipe produces that.
 func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	if len(args) > 1 && args[1] != "-" {
 		return []byte(args[1]), nil
@@ -22,6 +23,8 @@ func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("reading standard input: %w", err)
+	case len(value) == 0:
+		return nil, Failf(ExitUsage, "standard input is empty, so nothing was written: check the command that provides it, or pass '' as the argument for an empty value")
 	case len(value) > store.HardMaxValueBytes:
 		return nil, Failf(ExitUsage, "too_large: the value on standard input is longer than %v", units.Size(store.HardMaxValueBytes))
 	}

@@ -21,7 +21,8 @@ func NewPut() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put KEY [VALUE]",
 		Short: "Write a value",
-		Long: `Write VALUE to KEY. If VALUE is omitted or "-", read it from standard input.
+		Long: `Write VALUE to KEY. If VALUE is omitted or "-", read it from standard input,
+which must not be empty.
 
 --if-revision writes only if the key's mod_revision (see get -v) matches; 0
 means that the key must not exist, like --if-absent. --guard writes only while a
