@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/client"
+	"trivet/internal/testing/pipenet"
 	"trivet/trivettest"
 )
 
@@ -41,9 +41,9 @@ func serveHeld(t *testing.T) *held {
 }
 
 func serveHeldInMemory(t *testing.T) *held {
-	l := bufconn.Listen(1 << 16)
+	l := pipenet.Listen()
 	h := serveHeldOn(t, l)
-	h.dial = func(ctx context.Context, _, _ string) (net.Conn, error) { return l.DialContext(ctx) }
+	h.dial = l.DialContext
 	return h
 }
 

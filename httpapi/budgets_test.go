@@ -1,20 +1,18 @@
 package httpapi
 
 import (
-	"context"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/httpapi/internal/listen"
 	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
+	"trivet/internal/testing/pipenet"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -22,12 +20,12 @@ import (
 // sharedDoor is a secured server in virtual time, with the Authorization headers of two names.
 type sharedDoor struct {
 	*door
-	listener   *bufconn.Listener
+	listener   *pipenet.Listener
 	shop, bank string
 }
 
 func newSharedDoor(t *testing.T, cfg Config) *sharedDoor {
-	d := &sharedDoor{door: &door{t: t, node: newSoloNode(), addr: "localhost"}, listener: bufconn.Listen(1 << 20)}
+	d := &sharedDoor{door: &door{t: t, node: newSoloNode(), addr: "localhost"}, listener: pipenet.Listen()}
 	rules := []*trivetpb.AccessRule{rule(access.Keys, "", access.Write), rule(access.Locks, "", access.Write)}
 	d.shop = d.node.withToken(t, 1, &trivetpb.APIToken{Name: "shop", Rules: rules})
 	d.bank = d.node.withToken(t, 2, &trivetpb.APIToken{Name: "bank", Rules: rules, Metrics: true})
@@ -44,7 +42,7 @@ func newSharedDoor(t *testing.T, cfg Config) *sharedDoor {
 // reconnect leaves the connection open, and uses another for the next requests.
 func (d *sharedDoor) reconnect() {
 	d.client = http2Client(d.t, 16<<10)
-	d.client.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return d.listener.DialContext(ctx) }
+	d.client.Transport.(*http.Transport).DialContext = d.listener.DialContext
 }
 
 // stall sends a request and never reads the response. A PUT never sends its body either.

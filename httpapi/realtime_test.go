@@ -4,13 +4,10 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/trivetpb"
 	"trivet/raftnode"
-	"trivet/store"
 )
 
 func TestResponsesReportTheEarlierDeadlineOfATTL(t *testing.T) {
@@ -66,4 +63,3 @@ func TestAReadWaitsForTheClocksOnlyIfItsKeyMayHaveExpired(t *testing.T) {
 	require.Equal(t, 1, rounds)
 	require.Equal(t, 404, d.do("GET", "/v1/kv/short", "").status)
 }
-

@@ -17,7 +17,7 @@ func openVirtualDoor(t testing.TB, node *soloNode, cfg Config) *door {
 	return serveDoor(t, l, l.dial, node, cfg)
 }
 
-// pipeListener accepts net.Pipe connections, whose deadlines behave like a socket's, unlike bufconn's.
+// pipeListener accepts net.Pipe connections, which buffer nothing.
 type pipeListener struct {
 	conns   chan net.Conn
 	closed  chan struct{}

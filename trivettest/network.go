@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"trivet/internal/testing/pipenet"
 	"trivet/internal/testing/testports"
 )
 
@@ -16,7 +17,7 @@ import (
 type network struct {
 	state atomic.Pointer[reach]
 	// memory carries the connections. It is nil if sockets are used.
-	memory *memory
+	memory *pipenet.Network
 
 	mu sync.Mutex // serializes changes and guards peerPorts
 	// peerPorts holds each member's current peer listener address.
@@ -41,7 +42,7 @@ func newReach(n int) reach {
 func newNetwork(n int, inMemory bool) *network {
 	s := &network{peerPorts: make([]string, n)}
 	if inMemory {
-		s.memory = &memory{listeners: map[string]*memoryListener{}}
+		s.memory = new(pipenet.Network)
 	}
 	first := newReach(n)
 	first.over = make(chan struct{})
@@ -87,7 +88,7 @@ func peerName(i int) string { return fmt.Sprintf("n%d.trivettest:1", i+1) }
 // listen listens on HOST:PORT, in memory or over TCP.
 func (n *network) listen(address string) (net.Listener, error) {
 	if n.memory != nil {
-		return n.memory.listen(address)
+		return n.memory.Listen(address)
 	}
 	return net.Listen("tcp", address)
 }
@@ -95,7 +96,7 @@ func (n *network) listen(address string) (net.Listener, error) {
 // connect dials an address, in memory or over TCP.
 func (n *network) connect(ctx context.Context, address string) (net.Conn, error) {
 	if n.memory != nil {
-		return n.memory.dial(ctx, address)
+		return n.memory.Dial(ctx, address)
 	}
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }

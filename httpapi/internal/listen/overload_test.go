@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/test/bufconn"
+
+	"trivet/internal/testing/pipenet"
 )
 
 func TestOnlyACPUShortageLowersTheAdmissionRate(t *testing.T) {
@@ -204,7 +205,7 @@ func TestAdmissionThrottlingEndsThoughAClientKeepsCanceling(t *testing.T) {
 func TestClientDisconnectsDoNotThrottleAdmissionWithoutACPUShortage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(Config{})
-		port := bufconn.Listen(1024)
+		port := pipenet.Listen()
 		l := newListener(port, s)
 		l.sockets = &fakeSockets{}
 		go l.run()
@@ -212,7 +213,7 @@ func TestClientDisconnectsDoNotThrottleAdmissionWithoutACPUShortage(t *testing.T
 		defer l.Close()
 		for range 100 {
 			s.overload.abandoned.Add(overloadAbandoned)
-			_, err := port.Dial()
+			_, err := port.DialContext(t.Context(), "", "")
 			require.NoError(t, err)
 			nc, err := l.Accept()
 			require.NoError(t, err)

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/testing/pipenet"
 	"trivet/internal/trivetpb"
 	"trivet/raftnode"
 	"trivet/store"
@@ -101,10 +101,10 @@ func (m delayedMember) Propose(ctx context.Context, commands []*trivetpb.Command
 // off from its peers, which get its messages afterwards.
 func startFlakyCluster(t *testing.T, r *random) (members []Node) {
 	var peers []raftnode.Peer
-	listeners := map[string]*bufconn.Listener{}
+	listeners := map[string]*pipenet.Listener{}
 	for i := range 3 {
 		p := raftnode.Peer{ID: fmt.Sprint("n", i), Addr: fmt.Sprintf("n%d.test:1", i)}
-		peers, listeners[p.Addr] = append(peers, p), bufconn.Listen(64<<10)
+		peers, listeners[p.Addr] = append(peers, p), pipenet.Listen()
 	}
 	var cutOff atomic.Pointer[partition]
 	cutOff.Store(new(partition))
@@ -113,7 +113,7 @@ func startFlakyCluster(t *testing.T, r *random) (members []Node) {
 			ID: p.ID, DataDir: t.TempDir(), InitialCluster: peers, PeerListener: listeners[p.Addr], AdvertisePeer: p.Addr,
 			DisableDirectIO: true, Logger: slog.New(slog.DiscardHandler),
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				c, err := listeners[address].DialContext(ctx)
+				c, err := listeners[address].DialContext(ctx, "", "")
 				return &delayedConn{c, func() {
 					time.Sleep(r.delay() / 50)
 					if cut := cutOff.Load(); cut.address == p.Addr || cut.address == address {

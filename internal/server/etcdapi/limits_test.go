@@ -23,11 +23,11 @@ import (
 	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
-	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
 	"trivet/internal/fair"
+	"trivet/internal/testing/pipenet"
 	"trivet/internal/trivetpb"
 	"trivet/store"
 )
@@ -36,7 +36,7 @@ import (
 type virtualServer struct {
 	*Server
 	member   *fakeMember
-	listener *bufconn.Listener
+	listener *pipenet.Listener
 	token    string
 	ctx      context.Context // presents the token
 	conn     *grpc.ClientConn
@@ -62,17 +62,17 @@ func newVirtualServer(t *testing.T, secured bool) *virtualServer {
 		{Command: &trivetpb.Command_Op{Op: putOp(&pb.PutRequest{Key: []byte("large"), Value: make([]byte, 1<<20)})}},
 	}})
 	require.NoError(t, err)
-	v := &virtualServer{listener: bufconn.Listen(1 << 20), token: token, ctx: metadata.AppendToOutgoingContext(t.Context(), "token", token)}
+	v := &virtualServer{listener: pipenet.Listen(), token: token, ctx: metadata.AppendToOutgoingContext(t.Context(), "token", token)}
 	v.member = &fakeMember{data: data}
 	v.Server, err = New(v.member, Config{RequireToken: secured, MaxHeldBytes: 3 << 20, MaxResponseBytes: 10 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	go v.Serve(v.listener)
 	v.conn, err = grpc.NewClient("passthrough:memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return v.listener.DialContext(ctx) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return v.listener.DialContext(ctx, "", "") }))
 	require.NoError(t, err)
 	v.raw = &http.Transport{
 		Protocols: new(http.Protocols), HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return v.listener.DialContext(ctx) },
+		DialContext: v.listener.DialContext,
 	}
 	v.raw.Protocols.SetUnencryptedHTTP2(true)
 	t.Cleanup(func() {
@@ -171,7 +171,7 @@ func TestSilentClientIsDisconnected(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 		for _, sent := range []string{"", preface[:8], preface, preface + emptySettings, "GET /"} {
-			c, err := v.listener.Dial()
+			c, err := v.listener.DialContext(t.Context(), "", "")
 			require.NoError(t, err)
 			_, err = io.WriteString(c, sent)
 			require.NoError(t, err)

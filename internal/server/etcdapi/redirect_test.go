@@ -23,7 +23,7 @@ import (
 func goClient(t *testing.T, servers ...*virtualServer) *clientv3.Client {
 	cfg := clientv3.Config{Token: servers[0].token, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return servers[address[0]-'a'].listener.DialContext(ctx)
+			return servers[address[0]-'a'].listener.DialContext(ctx, "", "")
 		}),
 	}}
 	for i, v := range servers {

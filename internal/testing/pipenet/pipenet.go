@@ -1,4 +1,4 @@
-package trivettest
+package pipenet
 
 import (
 	"context"
@@ -10,28 +10,32 @@ import (
 	"time"
 )
 
-// memory is an in-memory network. It blocks only on channels and condition variables, so it works inside a
-// testing/synctest bubble.
-type memory struct {
+// Network connects dialers with listeners by their addresses. The zero value has no listeners.
+type Network struct {
 	mu        sync.Mutex
-	listeners map[string]*memoryListener
+	listeners map[string]*Listener
 }
 
 // backlog is the number of unaccepted connections at which dials block.
 const backlog = 128
 
-func (m *memory) listen(address string) (net.Listener, error) {
+// Listen fails if the address is in use.
+func (m *Network) Listen(address string) (net.Listener, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.listeners[address] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "memory", Addr: memoryAddr(address), Err: syscall.EADDRINUSE}
 	}
-	l := &memoryListener{of: m, address: memoryAddr(address), unaccepted: make(chan net.Conn, backlog), closed: make(chan struct{})}
+	l := &Listener{of: m, address: memoryAddr(address), unaccepted: make(chan net.Conn, backlog), closed: make(chan struct{})}
+	if m.listeners == nil {
+		m.listeners = map[string]*Listener{}
+	}
 	m.listeners[address] = l
 	return l, nil
 }
 
-func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
+// Dial is refused if nothing listens on the address.
+func (m *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	m.mu.Lock()
 	l := m.listeners[address]
 	m.mu.Unlock()
@@ -61,17 +65,29 @@ type memoryAddr string
 func (memoryAddr) Network() string  { return "memory" }
 func (a memoryAddr) String() string { return string(a) }
 
-type memoryListener struct {
-	of         *memory
+// Listener accepts the connections to one address of a Network.
+type Listener struct {
+	of         *Network
 	address    memoryAddr
 	unaccepted chan net.Conn
 	closed     chan struct{}
 	closing    sync.Once
 }
 
-func (l *memoryListener) Addr() net.Addr { return l.address }
+// Listen returns a listener on a network of its own, which only its DialContext reaches.
+func Listen() *Listener {
+	l, _ := new(Network).Listen("localhost:0") // the address is free
+	return l.(*Listener)
+}
 
-func (l *memoryListener) Accept() (net.Conn, error) {
+// DialContext connects to l. It ignores the network and the address, so that it can replace a dialer.
+func (l *Listener) DialContext(ctx context.Context, _, _ string) (net.Conn, error) {
+	return l.of.Dial(ctx, string(l.address))
+}
+
+func (l *Listener) Addr() net.Addr { return l.address }
+
+func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -85,7 +101,7 @@ func (l *memoryListener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *memoryListener) Close() error {
+func (l *Listener) Close() error {
 	l.closing.Do(func() {
 		l.of.mu.Lock()
 		delete(l.of.listeners, string(l.address))
@@ -97,7 +113,7 @@ func (l *memoryListener) Close() error {
 }
 
 // drop closes the connections that have not been accepted.
-func (l *memoryListener) drop() {
+func (l *Listener) drop() {
 	for {
 		select {
 		case nc := <-l.unaccepted:
