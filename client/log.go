@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// logIdle is how long a log response may be silent beyond its wait. It is short because a member has nothing to
+// prepare, and because a busy cluster soon compacts the entries that a stalled reader still needs.
+const logIdle = 10 * time.Second
+
 // LogSave writes applied log entries to w, starting at fromIndex, or at the next new entry if
 // fromIndex is 0. Together with an earlier snapshot from SnapshotSave, they allow point-in-time
 // recovery, as in trivet backup. The format is described in internal/logstream; it starts with a
@@ -19,11 +23,12 @@ import (
 //
 // It returns [ErrCompacted] if no responding member still has the entry, and [ErrFutureRevision] if
 // fromIndex is more than one past the end of the log. After an error, the output may end with a partial
-// entry; the preceding entries are valid.
+// entry; the preceding entries are valid. If the member hangs during its response, LogSave returns
+// [ErrUnavailable] within seconds, and the next call uses another member.
 func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Duration, w io.Writer) error {
 	r := &request{
 		op: "read the log", method: http.MethodGet, path: logPath, header: http.Header{"Accept": {octetStream}},
-		noTimeout: true, runsCallerCode: true, nodeTimeout: snapshotTimeout, ownLog: true,
+		noTimeout: true, runsCallerCode: true, nodeTimeout: snapshotTimeout, ownLog: true, onFailure: c.warnOfStall,
 	}
 	if fromIndex != 0 {
 		r.query.add("from_index", strconv.FormatUint(fromIndex, 10))
@@ -32,7 +37,7 @@ func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Durati
 		r.query.add("wait", wait.String())
 	}
 	r.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
-		s, e := c.openStream(ctx, n, r, timeout, wait+snapshotIdle, octetStream)
+		s, e := c.openStream(ctx, n, r, timeout, wait+logIdle, octetStream)
 		if e != nil {
 			return e
 		}

@@ -22,13 +22,13 @@ const (
 // write that was acknowledged before the call. If progress is non-nil, it is called in the caller's goroutine
 // with the number of bytes written so far.
 //
-// Besides ctx, the transfer is limited only by a minute without progress. The call tries the members in turn
-// until one starts sending. After a later error, such as [ErrUnavailable] or an error from w, the output is
+// The call tries the members in turn until one starts sending. It then returns [ErrUnavailable] within seconds
+// if that member hangs, or after a minute without progress. After such an error, or one from w, the output is
 // incomplete and must be discarded.
 func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(bytes int64)) error {
 	r := &request{
 		op: "save a snapshot", method: http.MethodGet, path: snapshotPath, header: http.Header{"Accept": {octetStream}},
-		noTimeout: true, runsCallerCode: true, nodeTimeout: snapshotTimeout,
+		noTimeout: true, runsCallerCode: true, nodeTimeout: snapshotTimeout, onFailure: c.warnOfStall,
 	}
 	r.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
 		s, e := c.openStream(ctx, n, r, timeout, snapshotIdle, octetStream)
@@ -57,8 +57,8 @@ type RestoreResult struct {
 // applied or may still be, and is not retried. SnapshotRestore returns [ErrBadRequest] if the file is corrupt
 // or not a snapshot.
 //
-// Besides ctx, the time limits are one minute without progress, and five minutes plus one per GiB after the
-// upload completes.
+// The call leaves a hung member within seconds. Besides ctx, the other time limits are one minute without
+// progress, and five minutes plus one per GiB after the upload completes.
 func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progress func(bytes int64)) (RestoreResult, error) {
 	const op = "restore a snapshot"
 	start, err := file.Seek(0, io.SeekCurrent)
@@ -75,7 +75,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 	var result RestoreResult
 	r := &request{
 		op: op, method: http.MethodPut, path: snapshotPath, contentType: octetStream, write: true, noTimeout: true, runsCallerCode: true,
-		upload: &upload{file: file, start: start, size: end - start, progress: progress},
+		upload: &upload{file: file, start: start, size: end - start, progress: progress}, onFailure: c.warnOfStall,
 		decode: func(a *response) error {
 			var doc struct {
 				Revision uint64  `json:"revision"`
@@ -92,6 +92,9 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 			result = RestoreResult{Revision: doc.Revision, Keys: *doc.Keys, Bytes: doc.Bytes, Leases: doc.Leases}
 			return nil
 		},
+	}
+	r.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
+		return c.attemptUpload(ctx, n, r, timeout)
 	}
 	// The restored state does not contain the client's session.
 	defer c.sessions.rotate()

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"mime"
@@ -19,21 +18,18 @@ import (
 )
 
 // stream is a response body that is read incrementally, by one goroutine. It ends when the client closes, its
-// context ends, or no data arrives for idle.
+// context ends, its member hangs (see stallGuard), or no data arrives for idle.
 type stream struct {
 	timeline *timeline
 	header   http.Header
 	body     io.ReadCloser
 	idle     time.Duration
-	timer    *time.Timer
+	stall    stallGuard
 	ctx      context.Context
 	// abort ends the stream with a reason; end ends it without one.
 	abort func(cause error)
 	end   func()
 }
-
-// errIdle ends a stream because nothing arrived for too long.
-var errIdle = errors.New("timed out waiting for data")
 
 // openStream sends the request to one member, which must start a response of the given media type within
 // timeout. The caller must close the stream.
@@ -63,8 +59,8 @@ func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, i
 		return nil, e
 	}
 	s.header, s.body = resp.Header, resp.Body
-	s.timer = time.AfterFunc(idle, func() { cancel(errIdle) })
-	s.timer.Stop()
+	s.stall.abort = cancel
+	s.stall.monitor = func(move func()) func() { return c.monitorTransfer(n, s.header.Get("Trivet-Node"), move) }
 	return s, nil
 }
 
@@ -97,11 +93,11 @@ func (r *request) interrupted(n *node, err error) *Error {
 	return e
 }
 
-// Read returns errIdle if no data arrives for s.idle.
+// Read returns errFailover if the member hangs, and errIdle if no data arrives for s.idle.
 func (s *stream) Read(p []byte) (int, error) {
-	s.timer.Reset(s.idle)
+	s.stall.wait(stallAfter, s.idle)
 	n, err := s.body.Read(p)
-	s.timer.Stop()
+	s.stall.done()
 	if cause := context.Cause(s.ctx); err != nil && err != io.EOF && (cause == errIdle || cause == errFailover) {
 		err = cause
 	}
@@ -109,7 +105,6 @@ func (s *stream) Read(p []byte) (int, error) {
 }
 
 func (s *stream) close() {
-	s.timer.Stop()
 	s.end()
 	s.body.Close()
 }

@@ -1,9 +1,12 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"io"
 	"time"
+
+	"trivet/client/internal/failover"
 )
 
 // upload is a request body that is too large to buffer, so each attempt rereads it from its file. It needs no
@@ -18,8 +21,8 @@ type upload struct {
 	// n is the number of bytes read in this attempt, and err is the read error.
 	n   int64
 	err error
-	// stall cancels the attempt if it makes no progress.
-	stall *time.Timer
+	// stall cancels the attempt if its member stops accepting the body or never responds.
+	stall *stallGuard
 }
 
 const (
@@ -28,10 +31,26 @@ const (
 	// uploadResponseTimeout is how long the member may take after receiving the whole body, which the cluster
 	// must verify and decode.
 	uploadResponseTimeout = 5 * time.Minute
+	// uploadDecodePace is the rate in bytes per second at which a slow member decodes the body. Meanwhile it may
+	// fall behind the others, so its health is checked only after that time.
+	uploadDecodePace = 8 << 20
 )
 
 // errShrunk means that the file ended before its expected size.
 var errShrunk = errors.New("file was truncated during the upload")
+
+// attemptUpload sends r's upload to a member that has responded to a health check within timeout. A hung member's
+// socket would accept a small body, which would leave the outcome unknown. Behind a load balancer, the check also
+// shows which member the connection leads to.
+func (c *Client) attemptUpload(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
+	began := time.Now()
+	// After any other failure, the upload itself gives the better error.
+	if state, _ := c.ready(ctx, n, new(request), timeout); state == failover.Silent && time.Since(began) >= timeout {
+		return r.noResponse(n, true, errSlow)
+	}
+	r.upload.stall = &stallGuard{monitor: func(move func()) func() { return c.monitorTransfer(n, r.tracker.Link().Member(), move) }}
+	return c.exchange(ctx, n, r, timeLeft(ctx))
+}
 
 // rewind resets the upload for a new attempt.
 func (u *upload) rewind() error {
@@ -42,8 +61,9 @@ func (u *upload) rewind() error {
 
 // watch calls end if the upload stalls before stop is called.
 func (u *upload) watch(end func()) (stop func()) {
-	u.stall = time.AfterFunc(uploadIdle, end)
-	return func() { u.stall.Stop() }
+	u.stall.abort = func(error) { end() }
+	u.stall.wait(stallAfter, uploadIdle)
+	return u.stall.done
 }
 
 // state reports whether this attempt has read the whole body, and any read error.
@@ -55,6 +75,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.n == u.size {
 		return 0, io.EOF
 	}
+	u.stall.done()
 	n, err := u.file.Read(p[:min(int64(len(p)), u.size-u.n)])
 	u.n += int64(n)
 	if err == io.EOF {
@@ -65,13 +86,14 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.err = err; err != nil {
 		return n, err
 	}
-	if u.n == u.size {
-		u.stall.Reset(uploadResponseTimeout + time.Duration(u.size>>30)*time.Minute) // plus a minute per GiB
-	} else {
-		u.stall.Reset(uploadIdle)
-	}
 	if u.progress != nil {
 		u.progress(u.n)
+	}
+	if u.n == u.size {
+		decoding := time.Duration(u.size/uploadDecodePace) * time.Second
+		u.stall.wait(stallAfter+decoding, uploadResponseTimeout+time.Duration(u.size>>30)*time.Minute) // plus a minute per GiB
+	} else {
+		u.stall.wait(stallAfter, uploadIdle)
 	}
 	return n, nil
 }

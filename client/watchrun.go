@@ -204,6 +204,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 		return o.e, notOpened
 	}
 	n, r, s := o.n, o.r, o.s
+	// A watch resumes without loss, so it leaves a failing member even while that member still sends frames.
 	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errFailover) }})()
 	if w.timeline == nil {
 		w.timeline = s.timeline

@@ -154,6 +154,7 @@ func (f *backupRunFlags) run(cmd *cobra.Command) error {
 	}
 	defer stopMetrics()
 	cfg.Report = report
+	f.Flags.Logger = logger // the client warns when it leaves a hung member
 	c, ctx, end, err := f.Flags.Open(cmd, true)
 	if err != nil {
 		return err

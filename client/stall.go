@@ -1,0 +1,89 @@
+package client
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"trivet/client/internal/failover"
+)
+
+// stallAfter is how long a transfer waits for its member before it checks that member's health.
+const stallAfter = time.Second
+
+// errIdle ends a transfer because no bytes moved for too long.
+var errIdle = errors.New("timed out waiting for data")
+
+// stallGuard ends a transfer that is waiting for a hung member. It is safe for concurrent use.
+//
+// Silence alone proves nothing, because a healthy member may be preparing its response or have nothing to send.
+// A failed health check alone proves nothing either, because a busy member may still be sending. So the guard
+// requires both. The time between two waits belongs to the caller, and never counts.
+type stallGuard struct {
+	// monitor starts the health checks of the transfer's member.
+	monitor func(move func()) (stop func())
+	// abort ends the transfer with errFailover or errIdle. It must not block.
+	abort func(cause error)
+
+	mu    sync.Mutex
+	timer *time.Timer
+	// checkAt is when the health checks begin, and idleAt is when the transfer ends whatever they show. Both are
+	// zero unless the transfer is waiting.
+	checkAt, idleAt time.Time
+	// stopChecks is nil unless health checks are running.
+	stopChecks func()
+}
+
+// wait begins a wait for the member. It is checked after quiet, and given up after idle.
+func (g *stallGuard) wait(quiet, idle time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	g.checkAt, g.idleAt = now.Add(quiet), now.Add(idle)
+	if g.timer == nil {
+		g.timer = time.AfterFunc(min(quiet, idle), g.expire)
+	} else {
+		g.timer.Reset(min(quiet, idle))
+	}
+}
+
+// done ends the current wait, if any.
+func (g *stallGuard) done() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.checkAt, g.idleAt = time.Time{}, time.Time{}
+	if g.timer != nil {
+		g.timer.Stop()
+	}
+	if g.stopChecks != nil {
+		g.stopChecks()
+		g.stopChecks = nil
+	}
+}
+
+// expire compares the times, because the timer of an earlier wait may have fired just as that wait ended.
+func (g *stallGuard) expire() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch now := time.Now(); {
+	case g.idleAt.IsZero():
+	case !now.Before(g.idleAt):
+		g.abort(errIdle)
+	case !now.Before(g.checkAt) && g.stopChecks == nil:
+		g.stopChecks = g.monitor(func() { g.abort(errFailover) })
+		g.timer.Reset(g.idleAt.Sub(now))
+	}
+}
+
+// monitorTransfer calls move if the member with this ID fails at n while another can serve. One lost probe is
+// not enough, because a transfer may be expensive to repeat.
+func (c *Client) monitorTransfer(n *node, member string, move func()) (stop func()) {
+	return c.members.Monitor(n, &failover.Wait{Member: member, Every: maxCheckPause, PatientAt: time.Now(), Move: move})
+}
+
+// warnOfStall is the onFailure of a transfer. It logs a move to another member, of which the caller gets no error.
+func (c *Client) warnOfStall(e *Error) {
+	if !e.noRetry && e.Outcome == NotApplied && (errors.Is(e, errSlow) || errors.Is(e, errFailover) || errors.Is(e, errIdle)) {
+		c.cfg.Logger.Warn("trivet: a member does not respond; trying another", "error", e)
+	}
+}
