@@ -105,6 +105,9 @@ func parseItem(text []byte, line int, omit []string) (Pair, error) {
 			it.ExpiresAt = it.deadline
 		}
 	}
+	if it.TTL > 0 && !it.RealTime && it.kind == Unmarked {
+		it.ExpiresAt = time.Time{}
+	}
 	it.ZeroTTL = it.ZeroTTL && it.ExpiresAt.IsZero()
 	if it.Key == nil {
 		it.Key = it.key64
@@ -141,6 +144,7 @@ type item struct {
 	key64, value64, document []byte
 	// deadline is the field expires_at.
 	deadline time.Time
+	kind     Kind
 }
 
 // itemFields are the known fields, apart from json. The last four are ignored: the cluster assigns new revisions and
@@ -178,11 +182,12 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 	case name == "evictable":
 		err = decode(&it.Evictable, "true or false")
 	case name == "ttl":
-		text, realTime := CutKind(jsonobj.Unquote(value))
+		var text string
+		text, it.kind = CutKind(jsonobj.Unquote(value))
 		if it.ZeroTTL = text == "0"; text != "" && text != "0s" && !it.ZeroTTL {
 			it.TTL, err = ParseTTL(text)
 		}
-		it.RealTime = realTime && it.TTL > 0
+		it.RealTime = it.kind == RealTime && it.TTL > 0
 	case name == "trivet_expires_at":
 		err = decode(&it.ExpiresAt, "an RFC 3339 time")
 	case name == "expires_at":

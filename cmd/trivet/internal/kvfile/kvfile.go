@@ -13,8 +13,7 @@ type Pair struct {
 	TTLEnd time.Time
 	// RealTime is set if the TTL runs in real time. Otherwise it pauses.
 	RealTime bool
-	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set. A load ignores it beside a TTL
-	// that pauses.
+	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set.
 	ExpiresAt time.Time
 	// Evictable is set if the cluster may delete the key to make room.
 	Evictable bool
@@ -25,12 +24,18 @@ type Pair struct {
 	ZeroTTL bool
 }
 
-// HasRunningTTL reports whether the pair has a real-time TTL that has already begun, and ends at ExpiresAt.
-func (p Pair) HasRunningTTL() bool { return p.RealTime && !p.ExpiresAt.IsZero() }
+// HasRunningTTL reports whether the pair has a TTL that has already begun, and ends at ExpiresAt.
+func (p Pair) HasRunningTTL() bool { return p.TTL > 0 && !p.ExpiresAt.IsZero() }
 
 // HasExpired reports whether the time at which the pair ends has passed.
-func (p Pair) HasExpired() bool {
-	return (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
+func (p Pair) HasExpired() bool { return !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0 }
+
+// TimeLeft returns what remains of the pair's TTL, which is all of it unless it is running.
+func (p Pair) TimeLeft() time.Duration {
+	if p.HasRunningTTL() {
+		return min(p.TTL, time.Until(p.ExpiresAt).Truncate(time.Millisecond))
+	}
+	return p.TTL
 }
 
 // WarnFunc receives a warning about a line: input that was ignored, or that may not mean what the user intends.

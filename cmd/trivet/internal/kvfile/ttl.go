@@ -41,22 +41,35 @@ func ParseTTL(text string) (time.Duration, error) {
 	return RoundTTL(ttl)
 }
 
-// realTimeMark follows a TTL that runs in real time, in the field ttl and the column trivet_ttl. A TTL without it
-// pauses, like all TTLs of the files that releases before 0.11 wrote. A new column would be ambiguous, because
-// any other name may be that of a document's field.
-const realTimeMark = " real-time"
+// Kind is the mark that follows a TTL in the field ttl and the column trivet_ttl. A new column would be ambiguous,
+// because any other name may be that of a document's field.
+type Kind string
+
+const (
+	// Unmarked is the kind of all TTLs in the files of releases before 0.11, and of those that pause in 0.11. Such a
+	// TTL never combines with trivet_expires_at: a table's row gets only the time, and a list's line only the TTL.
+	Unmarked Kind = ""
+	RealTime Kind = " real-time"
+	Pausing  Kind = " pausing"
+)
 
 // FormatTTL returns the text of a pair's TTL, with its kind.
 func FormatTTL(p Pair) string {
 	if p.RealTime {
-		return p.TTL.String() + realTimeMark
+		return p.TTL.String() + string(RealTime)
 	}
-	return p.TTL.String()
+	return p.TTL.String() + string(Pausing)
 }
 
 // CutKind splits the result of FormatTTL into the duration and the kind.
-func CutKind(text string) (duration string, realTime bool) {
-	return strings.CutSuffix(strings.TrimSpace(text), realTimeMark)
+func CutKind(text string) (duration string, _ Kind) {
+	text = strings.TrimSpace(text)
+	for _, kind := range []Kind{RealTime, Pausing} {
+		if duration, ok := strings.CutSuffix(text, string(kind)); ok {
+			return duration, kind
+		}
+	}
+	return text, Unmarked
 }
 
 // RoundTTL checks the range of a TTL and rounds it up to whole milliseconds, and to at least MinTTL.

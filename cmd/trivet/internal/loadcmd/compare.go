@@ -229,18 +229,27 @@ func sameTTL(row, full, remaining time.Duration) bool {
 	return row <= full+expirySlack && row+loadDelay >= min(full, remaining)
 }
 
+// sameRunningTTL reports whether a row with a running TTL fits a key's full TTL and its deadline in real time. It
+// ignores when the key expires, which a touch changes. A load shortens a TTL that pauses to the time left.
+func sameRunningTTL(p kvfile.Pair, ttl time.Duration, deadline time.Time) bool {
+	if p.RealTime {
+		return ttl == p.TTL && !deadline.IsZero()
+	}
+	return deadline.IsZero() && ttl > 0 && ttl <= p.TTL && ttl+expirySlack >= p.TimeLeft()
+}
+
 // sameExpiry reports whether a key expires as its row says.
 func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 	if permanent := isPermanent(p); permanent || it.Lease == 0 {
 		return permanent && it.Lease == 0
 	}
-	switch ttl, err := time.ParseDuration(it.TTL); {
-	case it.ExpiresAt.IsZero(): // the member does not know more
+	switch ttl, _ := time.ParseDuration(it.TTL); {
+	case it.ExpiresAt.IsZero(): // the stream has resumed from the history, which lacks the expiry
 		return true
-	case p.HasRunningTTL(): // a touch may have moved the key's deadline
-		return ttl == p.TTL && !it.Deadline.IsZero()
+	case p.HasRunningTTL():
+		return sameRunningTTL(p, ttl, it.Deadline)
 	case p.TTL > 0:
-		return err != nil || ttl > 0 && sameTTL(p.TTL, ttl, time.Until(it.ExpiresAt))
+		return ttl > 0 && sameTTL(p.TTL, ttl, time.Until(it.ExpiresAt))
 	case ttl > 0:
 		return it.ExpiresAt.Sub(p.ExpiresAt).Abs() <= expirySlack
 	}
@@ -251,9 +260,5 @@ func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 // lets a sync that is repeated at once skip the keys that it has just written.
 func hasRunDown(p kvfile.Pair, it *connect.StreamedItem) bool {
 	tolerance := min(max(p.TTL/10, expirySlack), loadDelay)
-	left := p.TTL
-	if p.HasRunningTTL() {
-		left = min(left, time.Until(p.ExpiresAt))
-	}
-	return p.TTL > 0 && !it.ExpiresAt.IsZero() && left > time.Until(it.ExpiresAt)+tolerance
+	return p.TTL > 0 && !it.ExpiresAt.IsZero() && p.TimeLeft() > time.Until(it.ExpiresAt)+tolerance
 }

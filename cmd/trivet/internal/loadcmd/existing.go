@@ -66,7 +66,7 @@ func (w *writer) reconcile(ctx context.Context, p kvfile.Pair, item client.Item)
 			return nil
 		}
 	case p.HasRunningTTL():
-		if p.TTL == lease.TTL && !lease.Deadline.IsZero() {
+		if sameRunningTTL(p, lease.TTL, lease.Deadline) {
 			return nil
 		}
 	case p.TTL == lease.TTL:

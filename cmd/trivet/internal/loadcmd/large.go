@@ -31,7 +31,7 @@ type largeValues struct {
 // put writes a pair that the HTTP API has rejected with tooLarge. It returns that error if v is nil or the etcd API
 // cannot store the pair either, and client.ErrConflict if a condition is false.
 func (v *largeValues) put(ctx context.Context, p kvfile.Pair, tooLarge error, conditions ...clientv3.Cmp) error {
-	if v == nil || p.Evictable || (p.TTL == 0 || p.RealTime) && !p.ExpiresAt.IsZero() { // the etcd API has neither marks nor fixed expiry times
+	if v == nil || p.Evictable || !p.ExpiresAt.IsZero() { // the etcd API has neither marks nor fixed expiry times
 		return tooLarge
 	}
 	v.mu.Lock()

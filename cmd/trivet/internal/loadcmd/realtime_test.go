@@ -1,6 +1,7 @@
 package loadcmd
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -49,11 +50,50 @@ func TestEveryExportKeepsTheKindAndTheDeadlinesOfATTL(t *testing.T) {
 	}
 }
 
+func TestAnExportedTTLThatPausesStaysRenewableAndGainsNoTime(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("k/beat", "1", client.WithTTL(24*time.Hour), client.TTLPauses())
+	_, file, _ := exportRows(t, s.cluster.Endpoints()[0], "k/")
+	require.Contains(t, file, `"trivet_ttl":"24h0m0s pausing"`)
+
+	// The row has less time left than its key, as if the key had been renewed since the export.
+	end := time.Now().Add(time.Hour).Truncate(time.Millisecond)
+	file = `{"trivet_key":"k/beat","trivet_value":"1","trivet_ttl":"24h0m0s pausing","trivet_expires_at":"` + end.Format(time.RFC3339Nano) + `"}`
+	const flags = "--key {trivet_key} --prefix k/"
+	s.load(0, file, flags+" --compare")
+	for _, mode := range []string{" --merge", "", " --compare", " --sync --yes --expect-rows 1"} {
+		s.load(0, file, flags+mode)
+		lease := s.lease("k/beat")
+		require.Zero(t, lease.Deadline, mode)
+		require.Zero(t, lease.ExpiresAt, mode)
+		require.LessOrEqual(t, lease.TTL, time.Hour, mode)
+		require.GreaterOrEqual(t, lease.TTL, time.Until(end)-time.Millisecond, mode)
+	}
+	_, err := s.Touch(t.Context(), "k/beat")
+	require.NoError(t, err)
+
+	for _, other := range [][]client.PutOption{
+		{client.WithTTL(24 * time.Hour)},
+		{client.WithTTL(48 * time.Hour), client.TTLPauses()},
+		{client.WithTTL(10 * time.Minute), client.TTLPauses()},
+	} {
+		s.put("k/beat", "1", other...)
+		s.load(cli.ExitNo, file, flags+" --compare")
+		s.load(cli.ExitNo, file, flags)
+	}
+
+	s.load(0, strings.Replace(file, " pausing", "", 1), flags+" --merge")
+	require.WithinDuration(t, end, s.lease("k/beat").ExpiresAt, 0, "the row of an earlier release has a fixed time")
+	s.load(0, `{"key":"k/beat","value":"1","ttl":"24h","trivet_expires_at":"2020-01-01T00:00:00Z"}`, "--merge")
+	require.Equal(t, 24*time.Hour, s.lease("k/beat").TTL, "an earlier list has the rest of the TTL")
+}
+
 func TestALoadRevivesNoExpiredKey(t *testing.T) {
 	s := newSyncSite(t)
 	for file, flags := range map[string]string{
 		`{"key":"k/a","value":"1","ttl":"1h real-time","trivet_expires_at":"2020-01-01T00:00:00Z"}`:                      "",
 		`{"trivet_key":"k/a","trivet_value":"1","trivet_ttl":"1h real-time","trivet_expires_at":"2020-01-01T00:00:00Z"}`: "--key {trivet_key} --ttl-column trivet_ttl",
+		`{"trivet_key":"k/a","trivet_value":"1","trivet_ttl":"1h pausing","trivet_expires_at":"2020-01-01T00:00:00Z"}`:   "--key {trivet_key}",
 	} {
 		require.Contains(t, s.load(0, file, flags), "expired")
 		s.load(0, file, flags+" --compare")
@@ -74,6 +114,8 @@ func TestTheKindOfALoadedTTL(t *testing.T) {
 		{`{"id":"k","idle":"1h"}`, "--key {id} --ttl-column idle", false},
 		{`{"id":"k","idle":"1h"}`, "--key {id} --ttl-column idle --ttl-pauses", true},
 		{`{"id":"k","trivet_ttl":"1h"}`, "--key {id} --ttl-column trivet_ttl", true},
+		{`{"id":"k","trivet_ttl":"1h pausing"}`, "--key {id} --ttl-column trivet_ttl", true},
+		{`{"id":"k","idle":"1h pausing"}`, "--key {id} --ttl-column idle", true},
 		{`{"id":"k","trivet_ttl":"1h real-time"}`, "--key {id} --ttl-column trivet_ttl", false},
 	} {
 		s.load(0, c.file, c.flags+" --merge")

@@ -237,14 +237,14 @@ type putOption interface {
 
 // optionsOf returns the options that give a key the expiry and the evictable mark of its pair.
 func optionsOf(p kvfile.Pair) (opts []putOption) {
-	switch {
-	case p.HasRunningTTL():
+	switch left := p.TimeLeft(); {
+	case p.RealTime && p.HasRunningTTL():
 		opts = append(opts, client.WithTTLUntil(p.TTL, p.ExpiresAt))
 	case p.RealTime:
 		opts = append(opts, client.WithTTL(p.TTL))
-	case p.TTL > 0:
-		opts = append(opts, client.WithTTL(p.TTL), client.TTLPauses())
-	case !p.ExpiresAt.IsZero():
+	case left >= kvfile.MinTTL: // a cluster cannot start a TTL that pauses partway through, so it is shortened
+		opts = append(opts, client.WithTTL(left), client.TTLPauses())
+	case !p.ExpiresAt.IsZero(): // or less is left than the shortest TTL, which would extend the key
 		opts = append(opts, client.WithExpiresAt(p.ExpiresAt))
 	}
 	if p.Evictable {

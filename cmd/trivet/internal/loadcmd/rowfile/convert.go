@@ -152,8 +152,8 @@ func (c *converter) isField(members []jsonobj.Member, name string) bool {
 }
 
 // setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both columns. Unless the
-// options name the TTL column, such a row gets the expiry time, so that it does not outlive the original key. Only a
-// real-time TTL can have both.
+// options name the TTL column, such a row gets the expiry time, so that it does not outlive the original key. It keeps
+// the TTL too, if that has a mark of its kind.
 func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 	ttlColumn, running := c.ttlColumn, false
 	if ttlColumn == TTLColumn || isEmpty(scalar(members, ttlColumn)) {
@@ -169,17 +169,20 @@ func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 		running, ttlColumn = !row.ExpiresAt.IsZero() && ttlColumn != TTLColumn, TTLColumn
 	}
 	if value := scalar(members, ttlColumn); !isEmpty(value) {
-		text, realTime := kvfile.CutKind(jsonobj.Unquote(value))
-		if !running {
+		text, kind := kvfile.CutKind(jsonobj.Unquote(value))
+		switch {
+		case !running:
 			row.ExpiresAt = time.Time{}
-		} else if !realTime {
+		case kind == kvfile.Unmarked:
 			c.warn(c.rowLine, "set a fixed expiry time, which touch cannot renew: use --ttl-column "+TTLColumn+" to restart the TTL instead")
 			return nil
+		case kind == kvfile.Pausing:
+			c.warn(c.rowLine, "shortened a TTL that pauses to the time left, and touch renews only that much: use --ttl-column "+TTLColumn+" to restart it in full")
 		}
 		if err := c.setTTL(row, text); err != nil {
 			return columnError(ttlColumn, value, err)
 		}
-		row.RealTime = row.TTL > 0 && (realTime || ttlColumn != TTLColumn)
+		row.RealTime = row.TTL > 0 && (kind == kvfile.RealTime || kind == kvfile.Unmarked && ttlColumn != TTLColumn)
 	}
 	return nil
 }
