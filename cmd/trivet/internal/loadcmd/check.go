@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -116,10 +115,6 @@ func (c *checker) accept(ctx context.Context, position int64, p kvfile.Pair) err
 	}
 	if len(in.preview) < previewRows {
 		in.preview = append(in.preview, p)
-	}
-	isManaged := func(prefix string) bool { return bytes.HasPrefix(p.Key, []byte(prefix)) }
-	if in.runningTTLKey == "" && p.HasRunningTTL() && !slices.ContainsFunc(managedPrefixes, isManaged) {
-		in.runningTTLKey = string(p.Key)
 	}
 	return c.remember(position, p)
 }

@@ -21,9 +21,6 @@ type checkedInput struct {
 	preview []kvfile.Pair
 	// commonPrefix is the text with which all keys begin.
 	commonPrefix []byte
-	// runningTTLKey is the first key with both deadlines, or empty. It is under none of managedPrefixes, whose keys
-	// cannot have both at any level.
-	runningTTLKey string
 	// distinct is set if no key occurs twice.
 	distinct bool
 	// keyDepth is the greatest depth of the keys in a comparison with --key.

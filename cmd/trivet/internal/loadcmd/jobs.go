@@ -252,7 +252,7 @@ func (w *jobWriter) advancePastJobs(ctx context.Context) error {
 	}
 	revision, err := w.c.AdvanceRevision(ctx, latest)
 	if refusesAdvance(err) {
-		w.log.printf(overtaken, latest, "advancing it requires admin permission and an upgraded cluster: "+cli.OneLine(err))
+		w.log.printf(overtaken, latest, "advancing it requires admin permission: "+cli.OneLine(err))
 		return nil
 	}
 	if err == nil {
@@ -264,7 +264,7 @@ func (w *jobWriter) advancePastJobs(ctx context.Context) error {
 // refusesAdvance reports whether AdvanceRevision has failed for a reason that a retry does not remove.
 func refusesAdvance(err error) bool {
 	refusal, ok := errors.AsType[*client.Error](err)
-	return ok && refusal.Status != 0 && (!refusal.Retryable || refusal.Code == "upgrading")
+	return ok && refusal.Status != 0 && !refusal.Retryable
 }
 
 func (w *jobWriter) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {

@@ -98,9 +98,6 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) error 
 	if l.reportDialect(input); err != nil {
 		return err
 	}
-	if err := l.checkLevel(ctx, input); err != nil {
-		return err
-	}
 	indexes := l.readyIndexes(ctx)
 	w := l.newWriter(input)
 	if err := w.run(ctx); err != nil {

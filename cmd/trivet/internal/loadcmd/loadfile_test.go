@@ -168,14 +168,6 @@ func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 	require.EqualValues(t, 1, l.count.rejected.Load())
 }
 
-func TestALoadStopsAndAsksToUpgradeAnOldCluster(t *testing.T) {
-	l := newTestLoad(nil, loadOptions{}, io.Discard).newWriter(nil)
-	err := l.record(kvfile.Pair{}, &client.Error{Code: "upgrading"})
-	require.Error(t, err)
-	_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))
-	require.Contains(t, said, "the cluster must be upgraded")
-}
-
 func TestRejectedRowsDoNotKeepTheOthersFromLoading(t *testing.T) {
 	s := newSyncSite(t)
 	file := `{"key":"u/1","value":{"n":1},"n":1}` + "\n" + `{"key":"u/2","value":{"n":"x"},"n":"x"}` + "\n" +

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/store"
 )
 
 // This file has the requests that find out, without writing, whether the cluster would accept a load.
@@ -25,27 +23,6 @@ func (l *fileLoad) checkConnection(ctx context.Context) error {
 		return nil
 	}
 	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
-}
-
-// checkLevel fails if the input has keys that the cluster refuses until its upgrade is complete. Members do not report
-// the level, so it sends such a key in a transaction whose condition is never true. Other errors are left to the load.
-func (l *fileLoad) checkLevel(ctx context.Context, input *checkedInput) error {
-	if input.runningTTLKey == "" {
-		return nil
-	}
-	probe := func(expiry client.OpPutOption) error {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		key := input.runningTTLKey
-		_, err := l.c.Txn().If(client.Absent(key), client.Exists(key)).Then(client.OpPut(key, nil, expiry)).Commit(ctx)
-		return err
-	}
-	err := probe(client.WithTTLUntil(time.Hour, time.Now().Add(time.Hour)))
-	// To a member of 0.10, two deadlines are a bad request.
-	if needsUpgrade(err) || errors.Is(err, client.ErrBadRequest) && probe(client.WithTTL(time.Hour)) == nil {
-		return cli.Failf(cli.ExitUnserved, "%s has real-time TTLs, which need feature level %d: upgrade all members, and run trivet cluster finalize if the level is held; nothing was written", l.log.name, store.LevelRealTime)
-	}
-	return nil
 }
 
 // neverRevision is the highest revision that the API accepts. No key has it, so a precondition on it always

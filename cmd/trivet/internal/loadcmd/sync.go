@@ -87,9 +87,6 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	if err != nil {
 		return err
 	}
-	if err := l.checkLevel(ctx, input); err != nil {
-		return err
-	}
 	if err := input.spool.flush(); err != nil {
 		return cli.PartlyDone{Err: err, Done: "nothing was written"}
 	}

@@ -143,8 +143,6 @@ func (w *writer) stopped(err error) error {
 	errors.As(cli.WithStatus(cli.ExitUnserved, err), &failed)
 	status, done, next := failed.Status, fmt.Sprintf("%d keys were loaded", w.count.loaded.Load()), "the same command loads the rest"
 	switch {
-	case needsUpgrade(err):
-		next = "the cluster must be upgraded to store these expiry times; after that, " + next
 	case status == cli.ExitUsage:
 		next = "once that is corrected, " + next
 	case errors.Is(err, client.ErrPermissionDenied):
@@ -336,17 +334,8 @@ func (w *writer) notePayload(p kvfile.Pair) {
 
 // rejectsRow reports whether err is specific to one row, as a violation of a unique index is.
 func rejectsRow(err error) bool {
-	if needsUpgrade(err) {
-		return false
-	}
 	if e, ok := errors.AsType[*client.Error](err); ok && (e.Code == "not_unique" || e.Code == "not_indexable") {
 		return true
 	}
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
-}
-
-// needsUpgrade reports whether err means that the cluster's feature level is too low for a write.
-func needsUpgrade(err error) bool {
-	e, ok := errors.AsType[*client.Error](err)
-	return ok && e.Code == "upgrading"
 }
