@@ -449,6 +449,30 @@ func TestALoadedCanceledJobStartsNoAttempt(t *testing.T) {
 	}
 }
 
+func TestALoadDoesNotReviveACanceledJobThatWasThenDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newSimSite(t), t.Context()
+		queue := s.Queue("q")
+		_, err := queue.Enqueue(ctx, nil, client.Group("g"), client.Unique("u"))
+		require.NoError(t, err)
+		canceled, ok := s.receive("q", shortTimer)
+		require.True(t, ok)
+		replacement, err := queue.Enqueue(ctx, nil, client.Group("g"), client.Unique("u"), client.Replace())
+		require.NoError(t, err)
+		file := s.export()
+		require.NoError(t, queue.Delete(ctx, canceled.ID))
+		require.NoError(t, s.load(ctx, file, false))
+		time.Sleep(outage) // virtual
+		var got []string
+		for job, ok := s.receive("q", longTimer); ok; job, ok = s.receive("q", longTimer) {
+			got = append(got, job.ID)
+			require.NoError(t, queue.Ack(ctx, job.ID, job.Receipt))
+		}
+		require.Equal(t, []string{replacement}, got)
+		require.Empty(t, s.state())
+	})
+}
+
 func TestLoadHandlesJobsWithMissingKeysOrExpiryTimes(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c := cluster.Client()

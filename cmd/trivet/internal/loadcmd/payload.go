@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/kvfile"
@@ -13,6 +14,9 @@ import (
 
 // errJobRejected means that a job was not loaded because of what the cluster has under its ID.
 var errJobRejected = errors.New("the job was not loaded")
+
+// errPostponed means that a payload is left to putPostponed.
+var errPostponed = errors.New("the payload was postponed")
 
 func isPayload(key []byte) bool {
 	_, part, _, ok := parseJobKey(key)
@@ -31,6 +35,9 @@ func (w *writer) putPayload(ctx context.Context, p kvfile.Pair) error {
 	if errors.Is(err, client.ErrPermissionDenied) { // such a token loads no grouped jobs
 		res, err = create()
 	} else if err == nil && !res.Succeeded && !res.Results[0].Get.Found {
+		if w.postpone(p) {
+			return errPostponed
+		}
 		if revived, err := w.reviveJob(ctx, p, queue, id); revived || err != nil {
 			return err
 		}
@@ -53,6 +60,39 @@ func (w *writer) putPayload(ctx context.Context, p kvfile.Pair) error {
 		return nil
 	}
 	return w.putKey(ctx, p)
+}
+
+// postponedPayloads has the payloads of jobs that were deleted in flight. Whether to revive such a job depends on
+// its state in the input, which may follow the payload.
+type postponedPayloads struct {
+	mu       sync.Mutex // guards pairs
+	pairs    []kvfile.Pair
+	released bool // set once the whole input is known, and no writer is running
+}
+
+// postpone keeps a payload for putPostponed, unless that has begun.
+func (w *writer) postpone(p kvfile.Pair) bool {
+	if w.postponed.released {
+		return false
+	}
+	w.postponed.mu.Lock()
+	defer w.postponed.mu.Unlock()
+	w.postponed.pairs = append(w.postponed.pairs, p)
+	return true
+}
+
+// putPostponed writes the postponed payloads, except those of the jobs that the input shows as canceled.
+func (w *writer) putPostponed(ctx context.Context, queues heldQueues) error {
+	w.postponed.released = true
+	for _, p := range w.postponed.pairs {
+		queue, _, id, _ := parseJobKey(p.Key)
+		if queuekey.Canceled(queues[queue][id].inInput.has) {
+			w.count.ofKnownJobs.Add(1)
+		} else if err := w.record(p, w.putPayload(ctx, p)); err != nil {
+			return w.inLine(p, err)
+		}
+	}
+	return nil
 }
 
 // reviveJob restores a job if it was deleted in flight and still holds its group. Its worker may be running, so the

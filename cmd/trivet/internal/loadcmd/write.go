@@ -37,6 +37,7 @@ type writer struct {
 	streamFailed atomic.Bool
 	// rejectedPayloads is the set of the keys of the payloads that were not written.
 	rejectedPayloads sync.Map
+	postponed        postponedPayloads
 }
 
 func (l *fileLoad) newWriter(input *checkedInput) *writer {
@@ -111,8 +112,13 @@ func (w *writer) run(writing context.Context) error {
 	}
 	writers.Wait()
 	if err == nil && ctx.Err() == nil {
-		jobs.dropRejected(&w.rejectedPayloads)
 		jobs.endCanceled(w.input.omittedReceipts)
+		if err := w.putPostponed(ctx, jobs.queues); err != nil {
+			cancel(err)
+		}
+	}
+	if err == nil && ctx.Err() == nil {
+		jobs.dropRejected(&w.rejectedPayloads)
 		if err := jobs.write(ctx); err != nil {
 			cancel(fmt.Errorf("%s: writing the jobs: %w", w.log.name, cli.InnerError{Err: err}))
 		}
@@ -303,6 +309,7 @@ func (w *writer) record(p kvfile.Pair, err error) error {
 	switch {
 	case err == nil:
 		w.count.loaded.Add(1)
+	case errors.Is(err, errPostponed):
 	case errors.Is(err, client.ErrUnknown):
 		w.count.unknown.Add(1)
 		return err
