@@ -215,7 +215,9 @@ func TestWithAFormatNoValueStopsALoadOrIsMisread(t *testing.T) {
 		var texts []string
 		for _, first := range awkwardTexts {
 			for _, second := range []string{"", "\r", "\r\n", "\r\nx"} {
-				if text := first + second; (text != "NULL" || !strings.Contains(flags, "NULL")) && (len(texts) > 0 || second == "") {
+				text := first + second
+				mixesEndings := strings.Contains(flags, "copy") && strings.HasSuffix(text, "\r")
+				if (text != "NULL" || !strings.Contains(flags, "NULL")) && (len(texts) > 0 || second == "") && !mixesEndings {
 					file.WriteString(line(len(texts), text) + "\n")
 					texts = append(texts, text)
 				}

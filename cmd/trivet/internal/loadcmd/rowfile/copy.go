@@ -3,6 +3,7 @@ package rowfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -104,6 +105,29 @@ func (t *table) checkCopyOrCSV(rec record, escaped []int) error {
 		return fmt.Errorf(`%s in column %.60q has different meanings in COPY text and CSV, and the file fits both: use --format copy, or --format csv --null '\N'`, what, t.names[i])
 	}
 	return nil
+}
+
+// lineEndings detects COPY text with both kinds of line ending. A carriage return at the end of a row could then be
+// the last character of a value, because MySQL does not escape it. PostgreSQL refuses such a file too.
+type lineEndings struct {
+	// withCR is the first row that ends with a carriage return, and withoutCR the first line that ends with a line feed
+	// alone. Each is 0 if there is none.
+	withCR, withoutCR int
+}
+
+// check adds a record. isRow is false for the header and the lines above it, which have no values.
+func (e *lineEndings) check(rec record, isRow bool) error {
+	switch {
+	case rec.blank(), rec.unterminated:
+	case !rec.endsWithCR:
+		e.withoutCR = cmp.Or(e.withoutCR, rec.line)
+	case isRow:
+		e.withCR = cmp.Or(e.withCR, rec.line)
+	}
+	if e.withCR == 0 || e.withoutCR == 0 {
+		return nil
+	}
+	return fmt.Errorf(`the file mixes line endings: line %d ends with a carriage return, but line %d does not: convert it with dos2unix or, if the carriage return belongs to the value, write it as \r`, e.withCR, e.withoutCR)
 }
 
 // trial is the result of parsing the start of a tab-separated file in one dialect.

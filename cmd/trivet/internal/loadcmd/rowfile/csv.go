@@ -8,6 +8,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -32,7 +33,9 @@ type table struct {
 	firstNull map[string]string
 	// firstNamed is the index of the first column with a name.
 	firstNamed int
-	members    []jsonobj.Member // buffer that is reused for each row
+	// rows counts the records that were converted, and firstNumber is the number of the first, if the file numbers them.
+	rows, firstNumber int
+	members           []jsonobj.Member // buffer that is reused for each row
 }
 
 func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
@@ -60,9 +63,13 @@ func (t *table) each(in *bufio.Reader, head []byte, visit func(record, *recordRe
 	directive := t.dialect == CSV && separatorLine.Match(head)
 	r := recordReader{in: in, dialect: t.dialect, separator: t.separator, null: t.Null, detected: t.guessed}
 	pairs := t.Key == nil
+	var endings lineEndings
 	for {
 		r.trim = t.spaced && r.lines >= t.line
 		rec, err := r.next()
+		if err == nil && t.dialect == Copy {
+			err = endings.check(rec, rec.line > t.line)
+		}
 		switch {
 		case err == io.EOF:
 			return nil
@@ -222,7 +229,17 @@ func enclosedInQuotes(text string) (inner string, ok bool) {
 
 var totalLabels = []string{"total", "totals", "subtotal", "grand total", "sum", "summe"}
 
+// isRowNumber reports whether a field is the position of the current row, counted from 0 as by pandas, or from 1 as by
+// R. Any other label is data, even if it is a number.
+func (t *table) isRowNumber(text string) bool {
+	if t.rows == 1 && text == "1" {
+		t.firstNumber = 1
+	}
+	return text == strconv.Itoa(t.firstNumber+t.rows-1)
+}
+
 func (t *table) row(rec record) (Row, error) {
+	t.rows++
 	switch {
 	case rec.err != nil:
 		return Row{}, rec.err
@@ -254,8 +271,11 @@ func (t *table) row(rec record) (Row, error) {
 		case name != "":
 			t.members = append(t.members, jsonobj.Member{Name: name, Value: t.value(name, f, rec.line)})
 		case f.text == "":
-		case i < t.firstNamed: // data frames write row numbers in unnamed leading columns
-			t.warn(rec.line, fmt.Sprintf("ignored column %d, which has no name", i+1))
+		case i < t.firstNamed && t.isRowNumber(f.text): // data frames write their labels in unnamed leading columns
+			t.warn(rec.line, fmt.Sprintf("ignored column %d, which has no name and numbers the rows", i+1))
+		case i < t.firstNamed:
+			t.doubt = fmt.Errorf("column %d has the label %.60q but no name: name it in the header or with --columns, and pass that name to --omit if you do not need it", i+1, f.text)
+			return Row{}, t.doubt
 		default:
 			return Row{}, fmt.Errorf("column %d has a value but no name: name it in the header, or quote fields that contain %q", i+1, t.separator)
 		}

@@ -272,3 +272,24 @@ func TestMySQLTextMayHaveACarriageReturnLateInItsFirstRow(t *testing.T) {
 		require.Equal(t, `1 u/1 {"id":"1","a":"TEXT\u000d\ny","b":"z"}`+"\n", strings.Replace(got, text, "TEXT", 1), length)
 	}
 }
+
+// In such a file, a carriage return may end its line, or be the last character of a value that MySQL wrote.
+func TestCopyTextWithMixedLineEndingsIsRefused(t *testing.T) {
+	o := Options{Dialect: Copy, Columns: []string{"id", "s"}}
+	for _, file := range []string{"id\ts\n1\ta\r\n2\t\\N\r\n", "1\ta\n2\tb\r\n", "1\ta\r\n2\tb\n", "id\ts\n1\ta\r", "1\ta\\\nb\r\n2\tc\n"} {
+		require.Contains(t, read(file, o), "mixes line endings", "%q", file)
+	}
+	require.Contains(t, read("id\ts\n1\ta\r\n2\t\\N\r\n", Options{}), "mixes line endings", "the format is detected")
+	assertLines(t, "id\ts\r\n1\t\\N\n", o, `2 u/1 {"id":"1","s":null}`)
+	assertLines(t, "\n1\ta\\\nb\r\n2\t\\N\r\n\n\\.\n", o, `2 u/1 {"id":"1","s":"a\nb"}`, `4 u/2 {"id":"2","s":null}`)
+	assertLines(t, "1\ta\\r\n", o, `1 u/1 {"id":"1","s":"a\u000d"}`)
+}
+
+func TestAColumnWithoutANameIsDroppedOnlyIfItCountsTheRows(t *testing.T) {
+	assertLines(t, ",id\n0,7\n1,8\n", Options{}, `2 warning: ignored column 1`, `2 u/7 {"id":"7"}`, `3 warning: ignored column 1`, `3 u/8 {"id":"8"}`)
+	assertLines(t, "\"\",\"id\"\n\"1\",7\n", Options{}, `2 warning: ignored column 1`, `2 u/7 {"id":"7"}`)
+	for _, file := range []string{",id\nNorth,7\n", ",id\n2026,7\n", ",id\n0,7\n5,8\n", ",id\n01,7\n", ",,id\n0,x,7\n", ",id\n1,7\n1,8\n"} {
+		require.Contains(t, read(file, Options{}), "--columns", "%q", file)
+	}
+	assertLines(t, ",id\nNorth,7\n", Options{Columns: []string{"region", "id"}}, `2 u/7 {"region":"North","id":"7"}`)
+}

@@ -128,7 +128,8 @@ func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, 
 			if len(l.names) != len(o.Columns) {
 				break
 			}
-			if !slices.EqualFunc(l.names, o.Columns, strings.EqualFold) {
+			// The row is a header if it has the same names. It may lack some, which is how Columns can add them.
+			if !slices.EqualFunc(l.names, o.Columns, func(name, given string) bool { return name == "" || strings.EqualFold(name, given) }) {
 				l.line, l.headerLine, l.spaced, l.exported, l.marked = start, 0, false, false, o.Dialect == MarkedCSV
 			}
 			l.names = o.Columns

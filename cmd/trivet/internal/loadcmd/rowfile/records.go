@@ -24,6 +24,8 @@ type record struct {
 	line   int
 	// unterminated is set if the input ends without a line ending.
 	unterminated bool
+	// endsWithCR is set if the line ending begins with a carriage return.
+	endsWithCR bool
 	// err is a syntax error that does not affect later records.
 	err error
 }
@@ -55,7 +57,7 @@ type recordReader struct {
 	// trim removes spaces around fields.
 	trim bool
 	// crIsData is set for Copy if the first line ends with a line feed alone. MySQL does not escape carriage returns.
-	// That line must fit in the buffer of in.
+	// One at the end of a line is never data; see lineEndings. The first line must fit in the buffer of in.
 	crIsData bool
 	// lines is the number of lines read completely.
 	lines int
@@ -124,8 +126,8 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 			if escaped, r.text = false, append(r.text, c); c == '\n' {
 				r.lines++
 			}
-		case err == io.EOF, c == r.separator, c == '\n', c == '\r' && !r.crIsData:
-			if c == '\r' {
+		case err == io.EOF, c == r.separator, c == '\n', c == '\r' && (!r.crIsData || r.at('\n') || r.atEnd()):
+			if rec.endsWithCR = c == '\r'; rec.endsWithCR {
 				r.skip('\n')
 			}
 			if last = c != r.separator; last {
@@ -222,6 +224,12 @@ func (r *recordReader) readError(err error) error {
 func (r *recordReader) at(c byte) bool {
 	next, _ := r.in.Peek(1) // the next read returns the error again
 	return len(next) == 1 && next[0] == c
+}
+
+// atEnd reports whether the input has ended.
+func (r *recordReader) atEnd() bool {
+	_, err := r.in.Peek(1)
+	return err == io.EOF
 }
 
 // skip consumes the next byte if it is c.
