@@ -44,6 +44,22 @@ func TestTxnDepthIsLimited(t *testing.T) {
 	require.NotNil(t, store.Check(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}, store.Limits{}))
 }
 
+func TestATxnThatCannotBeDecodedNamesTheFailedOperation(t *testing.T) {
+	const get = `{"op":"get","key":"a"}`
+	for document, want := range map[string]string{
+		`{"then":[` + get + `,{"op":"put","key":"a","value":"","ttl":"0s"}]}`: "then[1]",
+		`{"then":[{"op":"patch","key":"a","add":[{"field":7}]}]}`:             "then[0]",
+		`{"else":[{"op":"txn","then":[` + get + `,{"op":"get"}]}]}`:           "else[0].then[1]",
+		`{"if":[{"key":"a"}]}`:     "if[0]",
+		`{"guard":[{"lock":"a"}]}`: "",
+		`{"then":{}}`:              "",
+	} {
+		_, _, p := request.Txn([]byte(document))
+		require.Equal(t, trivetpb.Code_BAD_REQUEST, p.GetCode(), document)
+		require.Equal(t, want, p.Operation, document)
+	}
+}
+
 func TestNestedTxnsCompareAgainstTheStateBeforeTheOuterTxn(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})

@@ -1,6 +1,8 @@
 package request
 
 import (
+	"slices"
+
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/trivetpb"
 	"trivet/store"
@@ -32,9 +34,23 @@ func Txn(data []byte) (*trivetpb.TxnOp, []*trivetpb.Guard, *trivetpb.Problem) {
 		err = d.End()
 	}
 	if err != nil {
-		return nil, nil, err.Problem()
+		return nil, nil, located(err)
 	}
 	return txn, guards, nil
+}
+
+// located returns the problem of a txn that cannot be decoded, with the comparison or operation that is at fault.
+func located(err *strictjson.Error) *trivetpb.Problem {
+	p := err.Problem()
+	if err.Refused != nil { // a limit of the whole document
+		return p
+	}
+	for list, i := range err.Elements {
+		if slices.Contains(txnFields[:txnGuard], list) {
+			p.Locate(list, i, nil)
+		}
+	}
+	return p
 }
 
 // decodeTxnField decodes `if`, `then` or `else`, for a txn that is a document or an operation. If a list is too

@@ -46,6 +46,16 @@ func (e *Error) in(step string) *Error {
 	return e
 }
 
+// Elements yields the field and the index of each array element that encloses the error, from the innermost outward.
+func (e *Error) Elements(yield func(field string, index int) bool) {
+	for i := 1; i < len(e.path); i++ {
+		index, err := strconv.Atoi(strings.Trim(e.path[i-1], "[]"))
+		if err == nil && !yield(e.path[i], index) {
+			return
+		}
+	}
+}
+
 // Problem formats the error for the client, as in "ops[3].delta: …". Only a document that is not valid JSON gets an
 // offset: in any other, the path is exact, and a library may have written the text.
 func (e *Error) Problem() *trivetpb.Problem {
