@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"runtime/debug"
 	"strings"
 	"time"
 )
@@ -52,7 +53,7 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	if e != nil {
 		info.Err = e
 	}
-	br.c.cfg.OnCall(ctx, info)
+	br.c.onCall(ctx, info)
 	return e
 }
 
@@ -72,5 +73,18 @@ func (c *Client) observe(ctx context.Context, r *request, start time.Time, err e
 			info.Op = opNames[queryCall]
 		}
 	}
+	c.onCall(ctx, info)
+}
+
+func (c *Client) onCall(ctx context.Context, info CallInfo) {
+	defer c.recoverHook("OnCall")
 	c.cfg.OnCall(ctx, info)
+}
+
+// recoverHook logs the panic of a hook. Hooks also run in the client's own goroutines, such as those of a worker,
+// where the application could not recover from it. It must be deferred.
+func (c *Client) recoverHook(name string) {
+	if p := recover(); p != nil {
+		c.loggerOrDefault().Error("trivet: a hook panicked", "hook", name, "panic", p, "stack", string(debug.Stack()))
+	}
 }

@@ -252,7 +252,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	if ctx.Err() != nil {
 		return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
 	}
-	finishing, cancel := withGracePeriod(ctx, claimGrace)
+	finishing, cancel := r.q.c.withGracePeriod(ctx, claimGrace)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {
 		finishing, cancel = context.WithDeadline(finishing, deadline)
@@ -275,14 +275,15 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 
 // withGracePeriod returns a context that has the values of parent, and ends d after parent does, or at once if the
 // client is closed.
-func withGracePeriod(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+func (c *Client) withGracePeriod(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	detach := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
 	stop := context.AfterFunc(parent, func() {
-		if cause := context.Cause(parent); cause == ErrClosed || sleep(ctx, d) {
-			cancel(cause)
+		if sleep(ctx, d) {
+			cancel(context.Cause(parent))
 		}
 	})
-	return ctx, func() { stop(); cancel(nil) }
+	return ctx, func() { stop(); detach(); cancel(nil) }
 }
 
 func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {

@@ -81,7 +81,8 @@ func (e permanentError) Unwrap() error { return e.error }
 // itself with [Job.Done], to commit writes exactly once, or because it has finished the job although its context
 // was canceled. Failures and outages are logged to Config.Logger, or to [slog.Default] if that is nil.
 //
-// The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job is lost.
+// The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], when the client is
+// closed, or when the job is lost.
 // A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker could have it. A
 // handler that does not return within three more seconds is left running, and no longer counts toward the
 // [Concurrency]. Its job is released, except that a grouped or ordered job stays in flight until the handler
@@ -117,9 +118,9 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	defer detach()
 	ctx, shutdown := context.WithCancel(ctx)
 	var cancel context.CancelFunc
-	w.handling, cancel = withGracePeriod(ctx, w.grace)
+	w.handling, cancel = q.c.withGracePeriod(ctx, w.grace)
 	defer cancel()
-	w.ending, cancel = withGracePeriod(w.handling, handlerExit+jobEnd)
+	w.ending, cancel = q.c.withGracePeriod(w.handling, handlerExit+jobEnd)
 	defer cancel()
 	defer w.jobs.Wait()
 	defer shutdown()
@@ -171,7 +172,7 @@ func (w *worker) check() *Error {
 
 // receiveAll claims jobs for all free slots, and starts them, until ctx is done.
 func (w *worker) receiveAll(ctx context.Context) error {
-	receiving, cancel := withGracePeriod(ctx, workPoll+claimGrace)
+	receiving, cancel := w.q.c.withGracePeriod(ctx, workPoll+claimGrace)
 	defer cancel()
 	idle, accepted, failures := false, false, 0
 	var deniedSince time.Time

@@ -13,6 +13,7 @@ func (c *Client) traceparent(ctx context.Context) string {
 	if c.cfg.Traceparent == nil {
 		return ""
 	}
+	defer c.recoverHook("Traceparent")
 	if value := c.cfg.Traceparent(ctx); validTraceparent.MatchString(value) {
 		return value
 	}
