@@ -25,6 +25,8 @@ type Tx struct {
 	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
+	// limit is that of the update, which keeps it across attempts.
+	limit *commitLimit
 	// record is the key of UpdateOnce's record, if any. Updates do not contend for it, so it gets no turn.
 	record string
 	// yielded is the total time for which reads have waited to let other updates go first (updateturns.go).
@@ -245,11 +247,11 @@ func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 // nameSubject makes the error of a commit name the key or the queue of a write, instead of its position in a list
 // that the caller has not written.
 func nameSubject(e *Error, ops []Op) {
-	position, rest, _ := strings.Cut(e.Detail, ": ")
 	var i int
-	if _, err := fmt.Sscanf(position+":", "then[%d]:", &i); err != nil || i < 0 || i >= len(ops) {
+	if _, err := fmt.Sscanf(e.Operation, "then[%d]", &i); err != nil || i < 0 || i >= len(ops) {
 		return
 	}
+	rest := strings.TrimPrefix(e.Detail, e.Operation+": ")
 	switch op := &ops[i]; {
 	case op.kind == opEnqueue || op.kind == opJob:
 		_, queue, _ := strings.Cut(strings.TrimSuffix(op.keys.start, "/"), "/")

@@ -209,3 +209,32 @@ func TestAViewDeletesItsDocumentOnlyIfTheUpdateCommits(t *testing.T) {
 	_, err = counts.Get(ctx, "a")
 	require.ErrorIs(t, err, client.ErrNotFound)
 }
+
+func TestUpdateStartsNoCommitJustBeforeItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := trivettest.Start(t, trivettest.InMemory(), trivettest.Nodes(1))
+		c := cluster.Client()
+		mustPut(t, c, "n", "0")
+		cluster.Fail(trivettest.AnyMember, trivettest.Delay(300*time.Millisecond), trivettest.Times(1<<30))
+		update := func(conflicts bool, left time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			_, err := c.Update(ctx, func(tx *client.Tx) error {
+				err := count("n")(tx)
+				if deadline, _ := ctx.Deadline(); conflicts {
+					mustPut(t, c, "n", "0")
+					conflicts = false
+				} else {
+					time.Sleep(time.Until(deadline) - left)
+				}
+				return err
+			})
+			return err
+		}
+		requireError(t, update(false, 50*time.Millisecond), client.NotApplied, context.DeadlineExceeded)
+		// After a slow commit, the margin is wider.
+		requireError(t, update(true, 200*time.Millisecond), client.NotApplied, context.DeadlineExceeded)
+		require.NoError(t, update(false, 400*time.Millisecond))
+		require.Equal(t, "1", string(mustGet(t, c, "n").Value))
+	})
+}
