@@ -73,3 +73,16 @@ go-requests-in-flight:
   reason: >-
     Go keeps two large batches of reads in flight for each member, and batches every get. The other clients keep 32
     small requests in flight, because their single thread must prepare one while the member serves another.
+go-outside-writes:
+  clients: [go]
+  reason: >-
+    Go has no state that follows a function into what it calls, and concurrent callers may share a context. So Update
+    cannot tell a write that its function makes through the client from a concurrent one, and retries after both.
+go-no-ttl-in-updates:
+  clients: [go]
+  reason: >-
+    WithTTL is not an option of View.Update, so that call does not compile. A function that creates an expiring key puts
+    it through its Tx.
+blocking-functions:
+  clients: [go, python]
+  reason: Nothing can interrupt a goroutine or a thread, so a transaction that has timed out ends when its function returns.

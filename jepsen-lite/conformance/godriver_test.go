@@ -101,9 +101,14 @@ func (c call) run(argument any) (any, error) {
 func (c call) text(i int) string { return c.Args[i].(string) }
 
 func (d *goDriver) open(ctx context.Context, c call) (any, error) {
-	opened, err := client.Open(ctx, client.Config{
+	cfg := client.Config{
 		Endpoints: strings.Split(c.text(0), ","), Timeout: seconds(c.Options["timeout"]), DisableDiscovery: true, Logger: slog.New(slog.DiscardHandler),
-	})
+	}
+	if c.Options["failing_hooks"] == true {
+		cfg.OnCall = func(context.Context, client.CallInfo) { panic("a hook fails on purpose") }
+		cfg.Traceparent = func(context.Context) string { panic("a hook fails on purpose") }
+	}
+	opened, err := client.Open(ctx, cfg)
 	return d.handle(opened, nil), err
 }
 
@@ -223,6 +228,8 @@ func (d *goDriver) onTx(tx goTx, c call) (any, error) {
 		return collect(tx.Query(c.text(0), queryOf(c.Options)))
 	case "query_page":
 		return pageOf(tx.QueryPage(c.text(0), queryOf(c.Options)))
+	case "ops":
+		return nil, tx.Do(d.operations(tx.client, c.Args[0])...)
 	}
 	return nil, tx.Do(d.operation(tx.client, c))
 }

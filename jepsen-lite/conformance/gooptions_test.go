@@ -141,21 +141,23 @@ func (d *goDriver) operation(on *client.Client, c call) client.Op {
 		return client.OpIncrement(c.text(0), int64Of(c.Args[1]), options[client.OpIncrementOption](d, c.Options)...)
 	case "enqueue":
 		return on.Queue(c.text(0)).OpEnqueue(bytesOf(c.Args[1]), options[client.DelayOption](d, c.Options)...)
-	case "cancel_job":
+	case "cancel_job", "delete_job":
 		return on.Queue(c.text(0)).OpDeleteUnique(c.Options["unique"].(string))
 	}
 	panic("a transaction has no call " + c.Method)
 }
 
-// operations converts the API's JSON for puts, patches, deletes and additions.
+// operations converts the API's JSON for puts, patches, deletes, additions, and operations on jobs.
 func (d *goDriver) operations(on *client.Client, list any) (ops []client.Op) {
 	for _, element := range list.([]any) {
 		fields := merged(element.(object), nil)
 		c := call{Method: fields["op"].(string), Args: []any{fields["key"], fields["json"]}, Options: fields}
-		if c.Method == "add" {
+		if queue, ok := fields["queue"]; ok {
+			c.Args[0] = queue
+		} else if c.Method == "add" {
 			c.Args[1] = fields["delta"]
 		}
-		for _, name := range []string{"op", "key", "json", "delta"} {
+		for _, name := range []string{"op", "key", "queue", "json", "delta"} {
 			delete(fields, name)
 		}
 		ops = append(ops, d.operation(on, c))

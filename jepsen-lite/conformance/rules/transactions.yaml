@@ -1,4 +1,4 @@
-# Within a function, a call without `tx.` is a concurrent one of another caller.
+# Within a function, a call without `tx.` is a concurrent one of another caller, unless it has the option `within`.
 
 - rule: the writes of a transaction commit at one revision, and it returns the result of its function
   steps:
@@ -23,6 +23,19 @@
         - {value: !exactly {a: 1}, mod_revision: $put.mod_revision}
         - {value: !bytes ff}
     - {http: [GET, /v1/queues/$id], returns: {ready: 0, delayed: 1}}
+
+- rule: other operations apply in the order of the calls
+  steps:
+    - transaction: []
+      function:
+        - {tx.ops: [[{op: delete_job, queue: $id, unique: u}, {op: enqueue, queue: $id, json: 1}]]}
+        - {tx.enqueue: [$id, 2], with: {unique: u}}
+        - {tx.enqueue: [$id, 3]}
+        - {tx.ops: [[{op: enqueue, queue: $id, json: 4}]]}
+        - {tx.enqueue: [$id, 5]}
+        - {tx.ops: [[{op: enqueue, queue: $id, json: 6}]]}
+    - http: [POST, "/v1/queues/$id/receive?values=json", {limit: 10}]
+      returns: {jobs: [{json: 1}, {json: 2}, {json: 3}, {json: 4}, {json: 5}, {json: 6}]}
 
 - rule: a get sees the earlier put or delete of its transaction
   steps:
@@ -142,6 +155,71 @@
       fails: too_large
     - {list: [$id], returns: []}
 
+- rule: a function must not write through the client what it has read through its tx
+  differs: go-outside-writes
+  steps:
+    - *index
+    - {put: [$id/a, {n: 1}]}
+    - each: {read: [{call: get, of: $id/a}, {call: get_many, of: [$id/a]}, {call: list, of: $id/}, {call: query, of: $id}]}
+      transaction: []
+      function:
+        - {tx.$read.call: [$read.of]}
+        - with: {within: $tx}
+          refused: &outside 'has read .$id/a. through its tx'
+          all:
+            - {put: [$id/a, {n: 2}]}
+            - {patch: [$id/a, {n: 2}]}
+            - {add: [$id/a, 1]}
+            - {add: [$id/a, 1], with: {field: /n}}
+            - {delete: [$id/a]}
+            - {txn: [], with: {then: [{op: delete, prefix: $id/a}]}}
+            - {request: [DELETE, /v1/kv/$id%2Fa]}
+            - {request: [POST, /v1/txn], with: {body: {then: [{op: delete, key: $id/a}]}}}
+            - {update: [$id/a], function: [{return: {n: 2}}]}
+        - {tx.put: [$id, 1]}
+      refused: *outside
+    - transaction: []
+      function: [{tx.list: [$id/]}, {put: [$id/new, {n: 1}], with: {within: $tx}, refused: $id/new}]
+      refused: $id/new
+    - {list: [$id], returns: [{key: $id/a, version: 1}]}
+
+- rule: a function may write anything else through the client
+  differs: go-outside-writes
+  steps:
+    - *index
+    - transaction: []
+      function:
+        - {put: [$id/a, {n: 1}], with: {within: $tx, ttl: 600}}
+        - {tx.get: [$id/a]}
+        - {tx.query: [$id], with: {equal: [1]}}
+        - with: {within: $tx}
+          all:
+            - {put: [$id/ab, {n: 2}]}
+            - {touch: [$id/a]}
+            - {txn: [], with: {then: [{op: touch, key: $id/a}]}}
+            - {request: [POST, "/v1/kv/$id/a?touch=true"]}
+        - {tx.put: [$id, 1]}
+        - {value: [$tx], as: ended}
+        - {return: $run}
+      returns: 1
+    - {put: [$id/a, {n: 3}], with: {within: $ended}}
+    # Another client may belong to another cluster.
+    - {open: [], as: other}
+    - {transaction: [], function: [{tx.get: [$id/a]}, {other.delete: [$id/a], with: {within: $tx}}]}
+
+- rule: an update sets the TTL only of a new key, and refuses a plain ttl
+  differs: go-no-ttl-in-updates
+  steps:
+    - {put: [$id/old, 0]}
+    - {each: {key: [old, new]}, update: [$id/$key], with: {ttl_if_new: 3600}, function: [{return: 1}]}
+    - {update_many: [[$id/old, $id/newer]], with: {ttl_if_new: 3600}, function: [{return: [2, 2]}]}
+    - all: [{update: [$id/old], function: []}, {update_many: [[$id/old]], function: []}]
+      with: {ttl: 3600}
+      refused: ttl_if_new.*tx\.put
+    - {update: [$id/old], with: {ttl_if_new: 0}, function: [], refused: ttl_if_new must be positive}
+    - {get: [$id/old], returns: {value: 2, remaining: null}}
+    - {each: {key: [new, newer]}, get: [$id/$key], returns: {remaining: !between [3000, 3601]}}
+
 - rule: the calls of a transaction check their arguments as the client's do
   steps:
     - {put: [$id/a, 1], as: first}
@@ -177,6 +255,17 @@
     - transaction: []
       function: [{tx.enqueue: [$id, 1], with: {replace: true}}]
       refused: 'queue "$id": .*replace'
+    # The member refuses this one while it decodes the commit. Go refuses the put itself.
+    - transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.put: [$id/lasting, 1], with: {ttl: 900000000}, may_fail: bad_request}]
+      refused: 'key "$id/lasting": .*ttl|invalid TTL'
+
+- rule: the write that has failed is found without reading the text of the error
+  steps:
+    - proxy: [{match: $id/second, do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied, operation: "then[1]", detail: denied}}]
+    - transaction: []
+      function: [{tx.put: [$id/first, 1]}, {tx.ops: [[{op: put, key: $id/second, json: 1}]]}]
+      fails: {code: permission_denied, message: !match 'key "$id/second": denied'}
 
 - rule: a tx ends with its function
   steps:
@@ -222,10 +311,30 @@
       function:
         - {note: [$run]}
         - {tx.get: [$id/slow], fails: unavailable, differs: {go-context: {fails: timeout}}}
-        - {tx.put: [$id, 1]}
+        - {tx.put: [$id, 1], may_fail: unavailable}
       fails: unavailable
       differs: {go-context: {fails: timeout}}
     - {notes: [], returns: [1]}
+    - *nothing
+
+- rule: a function that outlasts the timeout is named as the cause, and no commit is sent
+  steps:
+    - {proxy: [{match: $id/slow, do: hold}]}
+    - transaction: []
+      with: {timeout: 1}
+      function: [{tx.put: [$id, 1]}, {get: [$id/slow], with: {timeout: 2}, fails: {code: !match timeout|unavailable}}]
+      fails: &slow {code: timeout, message: !match function.* used up}
+    - *nothing
+
+- rule: a function that hangs ends with the timeout
+  differs: blocking-functions
+  steps:
+    - transaction: []
+      with: {timeout: 1}
+      function: [{tx.put: [$id, 1]}, {notes: [], returns: [ended], until: true}, {tx.put: [$id, 2], fails: *slow}, {note: [late]}]
+      fails: *slow
+    - {note: [ended]}
+    - {notes: [], returns: [ended, late], until: true}
     - *nothing
 
 - rule: conflicts end with the timeout
@@ -234,8 +343,8 @@
     - transaction: []
       with: {timeout: 1}
       # The time can also run out during the read or the commit.
-      function: [{tx.get: [$id/hot], may_fail: {code: !match timeout|unavailable}}, {add: [$id/hot, 1]}, {tx.put: [$id, 1]}]
-      fails: {code: !match precondition_failed|unavailable, outcome: !match .}
+      function: [{tx.get: [$id/hot], may_fail: &late {code: !match timeout|unavailable|precondition_failed}}, {add: [$id/hot, 1]}, {tx.put: [$id, 1], may_fail: *late}]
+      fails: {code: !match timeout|unavailable|precondition_failed, outcome: !match .}
       differs: {go-context: {fails: {code: timeout, outcome: !match .}}}
     - *nothing
 

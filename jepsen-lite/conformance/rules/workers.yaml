@@ -117,6 +117,34 @@
     - {worker.wait: [], fails: closed}
     - {open: []}
 
+- rule: closing the client cancels the jobs of a worker, even within its grace period
+  steps:
+    - each: {stopped: [false, true]}
+      all:
+        - {open: [], as: client}
+        - {enqueue: [$id, 1]}
+        - work: [$id]
+          with: {grace: 600, visibility: 600}
+          background: worker
+          function: [{when: {stopped: true}, worker.cancel: []}, {close: []}, *canceled]
+        - {worker.wait: [], may_fail: closed}
+
+- rule: a worker outlives hooks that fail
+  steps:
+    - {open: [], with: {failing_hooks: true}, as: client}
+    - {enqueue: [$id, 1]}
+    - work: [$id]
+      with: {backoff: 0.001, visibility: 600}
+      background: worker
+      function: [{when: {job.attempt: 1}, throw: no luck}, {note: [$job.value]}]
+    - {notes: [], returns: [1], until: true}
+    - *empty
+    - {proxy: [{do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied}}], as: denial}
+    - {denial.count: [], returns: !above 1, until: true}
+    - {denial.end: []}
+    - {enqueue: [$id, 2]}
+    - {notes: [], returns: [1, 2], until: true}
+
 - rule: a worker outlasts an outage, but not a refusal at its start
   steps:
     - {proxy: [{do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied}}], as: denial}

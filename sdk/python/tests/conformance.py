@@ -5,6 +5,7 @@ With the argument `async`, it uses `AsyncClient`.
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
 import inspect
 import json
@@ -23,6 +24,7 @@ ASYNC = sys.argv[1:] == ["async"]
 handles: list[Any] = []
 runs: list[Any] = [None]
 cancelers: dict[int, Any] = {}
+contexts: dict[int, contextvars.Context] = {}  # that of each tx's function, by the ID of the tx
 mutex = threading.Lock()
 TAGS = {
     "!handle": handles.__getitem__,
@@ -34,6 +36,10 @@ TAGS = {
 
 class ThrownError(Exception):
     pass
+
+
+def failing_hook(*_: object) -> None:
+    raise ThrownError("a hook fails on purpose")
 
 
 def register(table: list[Any], value: object) -> int:
@@ -66,6 +72,7 @@ def function_of(request: dict[str, Any]) -> Any:
 
     def start(argument: object) -> Future[Any]:
         resumed: Future[Any] = Future()
+        contexts[id(argument)] = contextvars.copy_context()
         fields = ("id", "value", "attempt") if is_handler else ()
         send(id=request["id"], run=register(runs, resumed), argument=handle(argument, *fields))
         return resumed
@@ -80,7 +87,7 @@ def function_of(request: dict[str, Any]) -> Any:
         while is_handler and not resumed.done():  # the rule decides when the handler of a canceled job returns
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.shield(resumed)
-        return end(await resumed)
+        return end(await asyncio.shield(resumed))  # the runner also resumes a function that has timed out
 
     return in_task if ASYNC else lambda argument: end(start(argument).result())
 
@@ -93,6 +100,8 @@ async def invoke(function: Any, *args: object, **options: object) -> Any:
 
 
 async def call(request: dict[str, Any]) -> object:
+    if within := (request["options"] or {}).pop("within", None):
+        return await contexts[id(within)].run(asyncio.create_task, call(request))
     on, method, args = request["on"], request["method"], request["args"]
     options = {name + "_" * keyword.iskeyword(name): value for name, value in (request["options"] or {}).items()}
     if "once" in options:
@@ -100,7 +109,11 @@ async def call(request: dict[str, Any]) -> object:
     if request["function"]:
         args.append(function_of(request))
     match method:
+        case "ops":
+            return on.ops.extend(*args)
         case "open":
+            if options.pop("failing_hooks", False):
+                options |= {"on_call": failing_hook, "traceparent": failing_hook}
             return handle((AsyncClient if ASYNC else Client)(*args, **options))
         case "list" | "query":
             items = getattr(on, method)(*args, **options)

@@ -7,6 +7,7 @@ import unittest
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import Context
 from datetime import date, datetime, timezone
 from pathlib import Path
 from types import MethodType
@@ -73,7 +74,9 @@ class BookingTest(unittest.TestCase):
                 read(tx, room)
                 if (run := next(runs)) == 1:
                     written = room if inside else str(uuid.uuid4())
-                    client.put(f"bookings/{written}/a", {"room": written, "end": at(0)})
+                    Context().run(
+                        client.put, f"bookings/{written}/a", {"room": written, "end": at(0)}
+                    )  # as another caller
                 tx.ops.append({"op": "add", "key": f"{room}/commits", "delta": 1})
                 return run
 

@@ -60,7 +60,7 @@ class UpdateManyTest(ServiceTest):
         self.client.put(changed, b'{"n": 1, "exact": 0.10000000000000000001}', ttl=7200)
         self.client.put(same, b"[1.50, 2]")
         self.client.put(binary, b"\xff")
-        self.client.update_many(keys, change, ttl=600)
+        self.client.update_many(keys, change, ttl_if_new=600)
         stored = [b'{"n":2,"exact":0.10000000000000000001}', b"[1.50, 2]", b"\xff", b'{"moved":0.10000000000000000001}']
         self.assertEqual(list(map(self.client.get_bytes, keys)), stored)
         items = self.client.get_many(keys)
@@ -70,7 +70,8 @@ class UpdateManyTest(ServiceTest):
     def test_runs_again_if_a_key_that_it_only_read_has_changed(self) -> None:
         def copy(values: list[Any]) -> list[Any]:
             if values[0] == 1:
-                self.client.put(keys[0], 2)
+                with Client(timeout=60) as rival:
+                    rival.put(keys[0], 2)
             return [values[0], values[0]]
 
         keys = [f"{self.name}/source", f"{self.name}/copy"]
@@ -202,7 +203,7 @@ class UpdateOnceTest(PoolTest):
 
     def test_gives_the_record_its_own_ttl(self) -> None:
         for key, ttl, seconds in (("a", None, 600), ("b", timedelta(hours=1), 3600)):
-            self.client.update_once(replace(self.once, key=key, ttl=ttl), self.keys, deposit, ttl=7200)
+            self.client.update_once(replace(self.once, key=key, ttl=ttl), self.keys, deposit, ttl_if_new=7200)
             items = self.client.get_many([self.once.prefix + key, self.name])
             self.assertEqual([round(item.remaining / 600) * 600 for item in items], [seconds, 7200])
 

@@ -4,17 +4,32 @@ import asyncio
 import time
 import unittest
 import uuid
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from unittest import mock
 
 from trivet import AsyncClient, Client, TrivetError
+from trivet._fairness import conflict_pause
+
+
+@contextmanager
+def skipping(skipped: list[float]) -> Iterator[None]:
+    """Advances the clock of transactions by the durations in the list."""
+
+    def clock() -> float:
+        return time.monotonic() + sum(skipped)
+
+    with mock.patch("trivet._transaction.monotonic", clock), mock.patch("trivet._tx_limit.monotonic", clock):
+        yield
 
 
 class TransactionTest(unittest.TestCase):
     def setUp(self):
         self.name, self.client = str(uuid.uuid4()), Client(timeout=60)
         self.addCleanup(self.client.close)
+        self.rival = Client(timeout=60)
+        self.addCleanup(self.rival.close)
         self.prefix = f"{self.name}/"
         self.keys = [self.prefix + name for name in "abc"]
 
@@ -78,7 +93,7 @@ class TransactionTest(unittest.TestCase):
                 await read(tx, key)
                 runs.append("holder")
                 if len(runs) == 1:
-                    await client.put(key, 0)
+                    self.rival.put(key, 0)
                 else:
                     holding.set()
                     for other in (1, 2):
@@ -118,7 +133,7 @@ class TransactionTest(unittest.TestCase):
                     both_have_read.set()
                 await both_have_read.wait()
                 if runs.count(other) == 1:
-                    await client.put(other, 0)
+                    await asyncio.to_thread(self.rival.put, other, 0)
                 return 1
 
             runs, both_have_read, (a, b, _) = [], asyncio.Event(), self.keys
@@ -132,6 +147,15 @@ class TransactionTest(unittest.TestCase):
     def test_a_read_that_is_not_awaited_to_its_end_prevents_a_partial_commit(self):
         async def forget(tx):
             self.addCleanup(tx.get(b).close)
+
+        async def forget_many(tx):
+            self.addCleanup(tx.get_many([b]).close)
+
+        async def forget_page(tx):
+            self.addCleanup(tx.query_page(self.name).close)
+
+        async def forget_gather(tx):
+            tasks.append(asyncio.gather(write_after_read(tx), write_after_read(tx)))
 
         async def write_after_read(tx):
             with suppress(TypeError):
@@ -157,10 +181,61 @@ class TransactionTest(unittest.TestCase):
                 await client.transaction(body)
 
         tasks, (a, b, _) = [], self.keys
-        for mistake, expected in [(forget, "not awaited"), (outlive, "after its function"), (cancel, "^aborted")]:
+        for mistake, expected in [
+            (forget, "not awaited"),
+            (forget_many, "not awaited"),
+            (forget_page, "not awaited"),
+            (forget_gather, "after its function"),
+            (outlive, "after its function"),
+            (cancel, "^aborted"),
+        ]:
             with self.subTest(mistake.__name__), self.assertRaisesRegex((TrivetError, TypeError), expected):
                 asyncio.run(transact(mistake))
         self.assertEqual(self.values(), [None] * 3)
+
+    def test_reads_may_be_awaited_together(self):
+        async def increment(tx, key):
+            tx.put(key, 1 if await tx.get(key) is None else 2)
+
+        async def transact():
+            async with AsyncClient(timeout=60) as client:
+                await client.transaction(lambda tx: asyncio.gather(*(increment(tx, key) for key in self.keys)))
+
+        asyncio.run(transact())
+        self.assertEqual(self.values(), [1, 1, 1])
+
+    def test_a_timeout_cancels_only_the_function_and_a_cancellation_is_no_timeout(self):
+        async def hang(_):
+            started.set()
+            await asyncio.Event().wait()
+
+        async def transact():
+            async with AsyncClient(timeout=60) as client:
+                task = asyncio.create_task(client.transaction(hang))
+                await started.wait()
+                task.cancel()
+                await asyncio.wait([task])
+                self.assertTrue(task.cancelled())
+                with self.assertRaises(TrivetError):
+                    await client.transaction(hang, timeout=0.05)
+                await client.put(self.keys[0], 1)
+
+        started = asyncio.Event()
+        asyncio.run(transact())
+        self.assertEqual(self.values(), [1, None, None])
+
+    def test_no_commit_starts_just_before_the_deadline(self):
+        with skipping(skipped := []), self.assertRaisesRegex(TrivetError, "^timeout: the function"):
+            self.client.transaction(lambda tx: tx.put(self.keys[0], 1) or skipped.append(999.95), timeout=1000)
+        self.assertEqual(self.values(), [None] * 3)
+
+    def test_an_update_that_has_lost_pauses_for_at_most_four_rounds_and_one_that_has_won_yields(self):
+        self.assertEqual([conflict_pause(0.125, conflicts) for conflicts in (1, 5, 10_000)], [0.03125, 0.5, 0.5])
+        (a, b, _), yields = self.keys, self.client._api.process.turns.yields
+        self.client.update(a, lambda n: n or self.rival.put(a, 1).version)
+        with mock.patch("trivet._fairness.monotonic", lambda: 0):
+            self.assertGreater(yields.before([a]), 0)
+            self.assertEqual(yields.before([b]), 0)
 
     def test_a_function_that_fails_while_another_of_its_reads_waits_for_a_turn_leaves_no_turn_behind(self):
         async def race():
@@ -168,7 +243,7 @@ class TransactionTest(unittest.TestCase):
                 await tx.get(key)
                 if not conflicted.is_set():
                     conflicted.set()
-                    await client.put(key, 0)
+                    self.rival.put(key, 0)
                 else:
                     holding.set()
                     await failed.wait()
@@ -193,12 +268,12 @@ class TransactionTest(unittest.TestCase):
         def update(key, duration):
             def change(n):
                 if n is None:
-                    self.client.put(key, 1)
+                    self.rival.put(key, 1)
                 skipped.append(duration)
                 return (n or 0) + 1
 
             skipped = []
-            with mock.patch("trivet._transaction.monotonic", lambda: time.monotonic() + sum(skipped)):
+            with skipping(skipped):
                 return self.client.update(key, change, timeout=1000)
 
         self.assertEqual(update(self.keys[0], 350), 2)

@@ -13,8 +13,8 @@ class TtlTest(unittest.TestCase):
             client.put(prefix + "real", 1, ttl=3600)
             client.put(prefix + "a", 1, ttl=3600, ttl_pauses=True)
             client.txn(then=[{"op": "put", "key": prefix + "b", "json": 1, "ttl": "1h", "ttl_pauses": True}])
-            client.update(prefix + "c", lambda _: 1, ttl=3600, ttl_pauses=True)
-            client.update_many([prefix + "d", prefix + "real"], lambda _: [2, 2], ttl=3600, ttl_pauses=True)
+            client.update(prefix + "c", lambda _: 1, ttl_if_new=3600, ttl_pauses=True)
+            client.update_many([prefix + "d", prefix + "real"], lambda _: [2, 2], ttl_if_new=3600, ttl_pauses=True)
             client.update_once(Once(prefix, "record"), [prefix + "a"], lambda _: ([2], None))
             client.touch(prefix + "b", ttl=7200)
             pausing = [

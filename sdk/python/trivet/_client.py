@@ -59,7 +59,7 @@ class Client(BaseClient):
 
         The writes that it makes through its `Tx` commit together, and only if nothing that it has read through it has changed. Otherwise it
         runs again, so it must have no other effects. If it raises, nothing is written, and its error is passed on unless its reads were
-        inconsistent.
+        inconsistent. It must not write what it has read through the client. The timeout includes its time.
 
         With `once`, the result is recorded together with the writes, and returned as decoded from its JSON. While the record exists, any
         client returns that result without calling the function.
@@ -151,7 +151,7 @@ class AsyncClient(Calls):
     async def transaction(
         self, fn: Callable[[AsyncTx], Awaitable[T] | T], *, once: Once = OMITTED, guard: Guard = OMITTED, timeout: Duration | None = None
     ) -> T:
-        """Like `Client.transaction`."""
+        """Like `Client.transaction`. The function must await its reads, and is canceled at the timeout."""
         return cast(T, await self._transaction(fn, once, guard, timeout))
 
     def list(

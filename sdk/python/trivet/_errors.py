@@ -13,7 +13,7 @@ log = logging.getLogger("trivet")
 class TrivetError(Exception):
     """A refusal by the cluster, or a failure to reach it.
 
-    `code` is the API's, or `unavailable`, `aborted`, `closed` or `lock_lost`. An `outcome` of `unknown` means that the write may
+    `code` is the API's, or `unavailable`, `timeout`, `aborted`, `closed` or `lock_lost`. An `outcome` of `unknown` means that the write may
     have been applied, or may still be. `problem` has all fields of the API's error, such as `value` or `holder`.
     """
 

@@ -12,16 +12,25 @@ def overlap(a: KeyRange, b: KeyRange) -> bool:
     return a[0] < b[1] and b[0] < a[1]
 
 
-def written_by(ops: Iterable[object]) -> Iterator[KeyRange]:
+def range_of(key: str) -> KeyRange:
+    start = key.encode(errors="surrogateescape").decode("latin-1")
+    return start, start + "\0"
+
+
+def text_of(bound: str) -> str:
+    return bound.encode("latin-1").decode(errors="replace")
+
+
+def written_by(ops: Iterable[object], touches: bool = True) -> Iterator[KeyRange]:
     """Yields the ranges that operations may write."""
     for op in ops:
         if not isinstance(op, Mapping):
             continue
         if op.get("op") == "txn":
-            yield from written_by([*(op.get("then") or ()), *(op.get("else") or ())])
+            yield from written_by([*(op.get("then") or ()), *(op.get("else") or ())], touches)
         elif "queue" in op:
             yield from written_by([{"op": "delete", "prefix": f"queues/{op['queue']}/"}])
-        elif op.get("op") not in ("put", "delete", "patch", "add", "touch"):
+        elif op.get("op") not in ("put", "delete", "patch", "add") and not (touches and op.get("op") == "touch"):
             continue
         elif (key := _bound(op, "key")) is not None:
             yield key, key + "\0"

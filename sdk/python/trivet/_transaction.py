@@ -4,34 +4,37 @@ import json
 import random
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextvars import ContextVar
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
 
 from ._api import Api
 from ._errors import TrivetError
+from ._fairness import conflict_pause
 from ._once import Record
 from ._operation import TXN
+from ._outside_writes import RUNNING, refuse_outside_writes
 from ._read_turn import ReadTurn, is_key
 from ._turns import Turn
+from ._tx_limit import TxLimit
 from ._tx_state import TxState
 from ._values import Duration, key_of
 from ._writes import Fields, key_field
 
-LONGEST_PAUSE = 1.0
-_RUNNING = ContextVar("running", default=False)  # a nested transaction takes no turn, which its caller may hold
 _CONFLICT = object()
-_FAILED_WRITE = re.compile(r"then\[(\d+)\](?:: |\.)(.*)", re.DOTALL)
+_WRITE = re.compile(r"then\[(\d+)\]")
 
 
 def name_subject(error: TrivetError, writes: Sequence[Any]) -> None:
     """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
-    failed = _FAILED_WRITE.match(error.problem.get("detail") or "")
+    failed = _WRITE.match(error.problem.get("operation") or "")
     write = writes[int(failed[1])] if failed and int(failed[1]) < len(writes) else None
     if failed and isinstance(write, dict) and write.keys() & {"key", "key64", "queue"}:
         kind, name = ("queue", str(write["queue"])) if "queue" in write else ("key", key_of(write))
-        error.problem["detail"] = f"{kind} {json.dumps(name)}: {failed[2]}"
+        detail = error.problem.get("detail") or error.problem.get("title") or ""
+        if detail.startswith(failed[0]):
+            detail = detail[failed.end() + 1 :].lstrip()
+        error.problem["detail"] = f"{kind} {json.dumps(name)}: {detail}"
 
 
 @dataclass
@@ -48,33 +51,36 @@ class Transaction:
 
     async def run(self, timeout: Duration | None) -> Any:
         """Calls `body` until an attempt has no conflict or too little time is left, and returns its result."""
-        runtime, turns, limit = self.api.runtime, self.api.process.turns, self.api.timeout(timeout)
-        deadline, last_wait, nested = monotonic() + limit, monotonic() + 0.9 * limit, _RUNNING.get()
+        runtime, turns, limit = self.api.runtime, self.api.process.turns, TxLimit(self.api.timeout(timeout), self.stop)
+        last_wait = monotonic() + 0.9 * limit.timeout
+        nested = bool(RUNNING.get())  # then it takes no turn, which its caller may hold
         keys = self.keys
         turn = Turn(runtime, () if nested else keys)
         read_turn = ReadTurn(self.api, bool(keys), 0 if nested else last_wait)
-        conflicts, state = 0, None
+        state = None
         try:
             while True:
                 if not turn.granted:
                     # The turns of the keys come first, or two transactions could wait for each other.
                     read_turn.end(wrote=True)
-                    await turns.take(turn, conflicts, last_wait)
-                began, state = monotonic() - read_turn.waited, TxState(self.api, read_turn, deadline, self.stop)
-                if (result := await self._attempt(state, turn)) is not _CONFLICT:
+                    await turns.take(turn, limit.conflicts, last_wait)
+                began, state = monotonic() - read_turn.waited, TxState(self.api, read_turn, limit)
+                result = await self._attempt(state, turn)
+                took = monotonic() - read_turn.waited - began
+                if result is not _CONFLICT:
+                    for key, read in state.replaced() if state.revision else ():
+                        turns.yields.committed(key, read, state.revision, took, limit.conflicts > 0)
                     return result
-                took, conflicts = monotonic() - read_turn.waited - began, conflicts + 1
+                limit.conflicts += 1
                 others = (await self._changed_reads(state, {*keys, read_turn.name})).difference(keys)
                 read_turn.conflicted(others)
                 if turn.queues and (other_key := min(filter(is_key, others), default=None)):
                     turns.end(turn)
                     turn = Turn(runtime, keys := [*self.keys, other_key])
                 # Without a margin, the last commit could time out in flight, which would leave its outcome unknown.
-                if (spare := deadline - monotonic() - took - min(took, limit / 10)) <= 0:
-                    detail = "other writes changed what the transaction had read until its timeout"
-                    raise TrivetError({"code": "precondition_failed", "detail": detail})
-                # The first pauses are short, because other transactions may be waiting for this one's turn.
-                await runtime.sleep(random.uniform(0, min(took * 2 ** min(conflicts, 9) / 8, LONGEST_PAUSE, spare)))
+                if (spare := limit.left() - took - min(took, limit.timeout / 10)) <= 0:
+                    raise limit.conflicted()
+                await runtime.sleep(random.uniform(0, min(conflict_pause(took, limit.conflicts), spare)))
         finally:
             read_turn.end(bool(turn.writes and state and read_turn.name and state.writes_to(read_turn.name)))
             turns.end(turn)
@@ -89,7 +95,7 @@ class Transaction:
             result = await self._call(state)
         except Exception:
             # The reads may come from different revisions, and so show a state that never existed.
-            if state.read_failed or await self._consistent(state):
+            if state.cut_short or await self._consistent(state):
                 raise
             return _CONFLICT
         then = state.operations()
@@ -102,6 +108,7 @@ class Transaction:
         if not (then or self.guard or self.commit):
             return result if await self._consistent(state) else _CONFLICT
         txn = {"if": [comparison for _, comparison in state.reads()], "then": then}
+        refuse_outside_writes(self.api, then)  # this transaction may be part of another one's function
         try:
             committed = await (self.commit(txn) if self.commit else self._send(state, txn, headers=self.guard))
         except TrivetError as error:
@@ -116,20 +123,22 @@ class Transaction:
             if not state.api.secret_keys:
                 name_subject(error, then)
             raise
+        state.revision = committed["revision"]
         return result if committed["succeeded"] else _CONFLICT
 
     async def _call(self, state: TxState) -> object:
-        nested = _RUNNING.get()
+        enclosing = RUNNING.get()
         try:
-            _RUNNING.set(True)
-            result = await self.body(state)
+            RUNNING.set((*(each for each in enclosing if not each.over), state))
+            with state.limit.running(self.api.runtime.loop(), state.abandon):
+                result = await self.body(state)
         except Exception:
             await state.close()
             raise
         else:
             await state.close()
         finally:
-            _RUNNING.set(nested)
+            RUNNING.set(enclosing)
             state.over = True
         if state.refused:
             raise state.refused

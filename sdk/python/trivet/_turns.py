@@ -12,6 +12,7 @@ from collections.abc import Hashable, Iterable
 from time import monotonic
 from typing import Any
 
+from ._fairness import Yields
 from ._runtime import Runtime
 
 LONGEST_TURN = 1.0  # its holder may be waiting for an update in another thread
@@ -35,6 +36,7 @@ class Turns:
         self._runtime = runtime
         self._mutex = threading.RLock()  # never held during a wait; reentrant for signal handlers
         self._queues: dict[Hashable, dict[Turn, None]] = {}
+        self.yields = Yields()  # turns are among one client's updates, and yields among clients
 
     def read_of(self, key: str) -> str | None:
         """Returns the `read` of the turn that holds a key."""

@@ -12,7 +12,7 @@ from ._json import decoder
 from ._pages import Pages, of_index, of_prefix
 from ._runtime import P, T, blocking, like
 from ._tx_state import TxState
-from ._values import Duration, Item, Page, in_seconds
+from ._values import Duration, Item, Page, in_seconds, key_of
 from ._writes import add_operation, cancel_operation, enqueue_fields, key_field, put_fields
 
 _decode_exactly = decoder(decimals=True)
@@ -23,18 +23,21 @@ class _CheckedReader(Reader):
 
     _checking = True
 
-    def __init__(self, state: TxState, subject: str, query: Mapping[str, object]) -> None:
+    def __init__(self, state: TxState, subject: str, query: Mapping[str, object], listing: bool = False) -> None:
         self._api, self._state, self._subject, self._query = state.api, state, subject, query
+        self._listing = listing
         self._on_check: Callable[[str], None] | None = None
 
     async def _begin_page(self, timeout: Duration | None) -> dict[str, Any]:
-        self._on_check = self._on_check or await self._state.begin_pages(self._subject, self._query)
+        self._on_check = self._on_check or await self._state.begin_pages(self._subject, self._query, self._listing)
         limits = self._state.limits()
         return limits if timeout is None else limits | {"timeout": min(limits["timeout"], in_seconds(timeout))}
 
     def _checked(self, page: dict[str, Any]) -> dict[str, Any]:
         assert self._on_check
         self._on_check(page["check"])
+        if not self._listing:
+            self._state.seen.update(map(key_of, page["items"]))
         return page
 
 
@@ -49,13 +52,29 @@ def _guarded(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[A
     return call
 
 
+def _tracked(
+    read: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
+    """Lets a read that is not awaited prevent the commit, because `if tx.get(key)` would always hold."""
+
+    @functools.wraps(read)
+    def call(self: "BaseTx", /, *args: P.args, **options: P.kwargs) -> Coroutine[Any, Any, T]:
+        self._state.coroutines.append(coroutine := read(self, *args, **options))
+        return coroutine
+
+    return call
+
+
 class BaseTx:
     def __init__(self, state: TxState) -> None:
         self._state = state
 
     @property
     def ops(self) -> list[Mapping[str, object]]:
-        """Append any other operation of the API here, such as the deletion of a prefix."""
+        """Append any other operation of the API here, such as the deletion of a prefix.
+
+        All writes apply in the order in which they were made.
+        """
         if self._state.over:  # an operation that is added now would be lost
             raise AttributeError("a tx has no ops after its function has returned")
         return self._state.ops
@@ -149,7 +168,7 @@ class BaseTx:
     def _list(
         self, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None
     ) -> Pages:
-        reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit})
+        reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit}, listing=True)
         return of_prefix(reader, prefix, after, reverse, limit, None, timeout).within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
@@ -190,15 +209,11 @@ class Tx(BaseTx):
 
 
 class AsyncTx(BaseTx):
-    """The `Tx` of an `AsyncClient`. Await its reads, but not its writes."""
+    """The `Tx` of an `AsyncClient`. Await its reads, or the transaction fails, but not its writes."""
 
-    get_many = BaseTx._get_many
-    query_page = BaseTx._query_page
-
-    def get(self, key: str) -> Coroutine[Any, Any, Item | None]:
-        """Like `Tx.get`. If it is not awaited, the transaction fails, because `if tx.get(key)` would always hold."""
-        self._state.gets.append(get := self._get(key))
-        return get
+    get = _tracked(BaseTx._get)
+    get_many = _tracked(BaseTx._get_many)
+    query_page = _tracked(BaseTx._query_page)
 
     @_guarded
     def list(

@@ -12,8 +12,9 @@ from typing import Any
 from ._api import Api
 from ._errors import TrivetError
 from ._json import Encoder
-from ._key_ranges import covered_by, overlap, written_by
+from ._key_ranges import KeyRange, covered_by, overlap, range_of, text_of, written_by
 from ._read_turn import ReadTurn
+from ._tx_limit import TxLimit
 from ._values import BINARY, Item, escape, item_of, operations
 from ._writes import Fields, key_field
 
@@ -45,36 +46,60 @@ def _copy(value: Any) -> Any:
 
 
 class TxState:
-    def __init__(self, api: Api, turn: ReadTurn, deadline: float, stop: Callable[[], bool] | None) -> None:
-        self.api, self.encoder, self._deadline, self._stop = api, Encoder(document=True), deadline, stop
+    def __init__(self, api: Api, turn: ReadTurn, limit: TxLimit) -> None:
+        self.api, self.encoder, self.limit = api, Encoder(document=True), limit
         self._turn = turn
         self.stored: dict[str, Fields | None] = {}  # what the cluster had for each key that was loaded
         self._pages: list[tuple[str, Fields]] = []  # the check of each page, with the name of its query or listing
+        self.seen: set[str] = set()  # the keys that the function has asked for, or that a query has returned
+        self._listed: list[KeyRange] = []  # the ranges that the function has listed
         self._writes: list[Fields] = []
+        self._preceding: list[int] = []  # for each of `_writes`, the number of `ops` that precede it
         self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
         self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
         self.over = False
-        self.gets: list[Coroutine[Any, Any, object]] = []  # those of an `AsyncTx`, which must be awaited
+        self._abandoned: TrivetError | None = None  # the error of a timeout that has canceled the function
+        self.revision = 0  # that of the commit
+        self.coroutines: list[Coroutine[Any, Any, object]] = []  # the reads of an `AsyncTx`, which must be awaited
         self._calls = 0  # the calls of the `tx` that are in progress
         self._idle: Any = None  # an event that `close` waits for
         self.responses = 0  # only one response is sure to show a state that has existed
         self.refused: Exception | None = None  # the first error of a read or a write, which prevents the commit
-        self.read_failed = False  # if the cluster has failed a read, validating the others would probably fail too
+        self.cut_short = False  # after a failure of the cluster or a timeout, validating the reads would fail too
 
     def limits(self) -> dict[str, Any]:
-        return {"timeout": self._deadline - monotonic(), "stop": self._stop}
+        return self.limit.of_request()
+
+    def abandon(self, error: TrivetError) -> None:
+        self.refused = self._abandoned = error
+        self.over = self.cut_short = True
+
+    def refuse_outside(self, ranges: Iterable[KeyRange]) -> None:
+        """Fails, and prevents the commit, if the function has read what it is about to write through the client."""
+        read = [] if self.over else [*map(range_of, self.seen.copy()), *self._listed]
+        for written in ranges:
+            if covered := next((each for each in read if overlap(each, written)), None):
+                error = TypeError(
+                    f"the function of a transaction has read {text_of(max(covered[0], written[0]))!r} through its tx, and "
+                    "must not write it through the client, which each retry would repeat: write it through the tx"
+                )
+                self.refused = self.refused or error
+                raise error
 
     @contextmanager
     def guarded(self) -> Iterator[None]:
         """Runs a call of the `tx`. If it fails, the transaction does not commit, even if its function catches the error."""
         self._calls += 1
+        self.limit.charge(False)
         try:
             if self.over:
-                raise TypeError("a tx was used after its function had returned")
+                raise self._abandoned or TypeError(
+                    "a tx was used after its function had returned: await each of its calls"
+                )
             yield
         except Exception as error:
             self.refused = self.refused or error
-            self.read_failed |= isinstance(error, TrivetError) and error.problem.get("status", 500) >= 500
+            self.cut_short |= isinstance(error, TrivetError) and error.problem.get("status", 500) >= 500
             raise
         except CancelledError:
             if not self.over:  # the function may go on, as after `asyncio.wait_for`
@@ -82,6 +107,7 @@ class TxState:
             raise
         finally:
             self._calls -= 1
+            self.limit.charge(not (self._calls or self.over))
             if self._idle and not self._calls:
                 self._idle.set()
 
@@ -92,16 +118,18 @@ class TxState:
         others.
         """
         self.over = True
-        if any(getcoroutinestate(get) == CORO_CREATED for get in self.gets):
-            self.refused = self.refused or TypeError("a get of a tx was not awaited")
+        if any(getcoroutinestate(read) == CORO_CREATED for read in self.coroutines):
+            self.refused = self.refused or TypeError("a read of a tx was not awaited, so nothing was committed")
+        await self.api.runtime.end_turn()  # the tasks that it has not awaited may not have started yet
         if self._calls:
             self._idle = self.api.runtime.event()
             if self._calls:  # another thread may have ended the last one meanwhile
-                await self.api.runtime.wait(self._idle, self._deadline - monotonic())
+                await self.api.runtime.wait(self._idle, self.limit.left())
 
     async def get_many(self, keys: Sequence[str]) -> list[Item | None]:
         """Returns the items of keys, as the earlier puts and deletes have left them."""
         own = [self._own_write(key) for key in keys]
+        self.seen.update(key for key, op in zip(keys, own, strict=True) if not op)
         unread = [key for key, op in zip(keys, own, strict=True) if not op and key not in self.stored]
         for key in unread:
             await self._turn.before(key, key)
@@ -134,10 +162,7 @@ class TxState:
             return raw | {"value64": value}
 
     def _in_ops(self, key: str) -> bool:
-        if not self.ops:
-            return False
-        [own] = written_by([{"op": "put", "key": key}])
-        return any(overlap(own, written) for written in written_by(self.ops))
+        return any(overlap(range_of(key), written) for written in written_by(self.ops))
 
     def writes(self, key: str) -> bool:
         """Reports whether an operation may write the key."""
@@ -155,6 +180,10 @@ class TxState:
         """Reads the keys that were not read yet. The commit requires that they stay as they are."""
         if unread := [key for key in dict.fromkeys(keys) if key not in self.stored]:
             _check_size(len(self.stored) + len(self._pages) + len(unread))
+            if (wait := min(self.api.process.turns.yields.before(unread), self.limit.left() / 4)) > 0:
+                began = monotonic()
+                await self.api.runtime.sleep(wait)
+                self._turn.waited += monotonic() - began
             for key, raw in zip(unread, await self.fetch(unread), strict=True):
                 self.stored.setdefault(key, raw)  # if concurrent gets have read the same key, the first one counts
 
@@ -181,7 +210,7 @@ class TxState:
         self.responses += 1
         return found
 
-    async def begin_pages(self, subject: str, query: Mapping[str, object]) -> Callable[[str], None]:
+    async def begin_pages(self, subject: str, query: Mapping[str, object], listing: bool) -> Callable[[str], None]:
         """Begins a query or a listing, and returns the function that takes the check of each of its pages.
 
         Its results do not reflect the writes of this transaction, so it is refused if it covers one that was made before
@@ -194,10 +223,12 @@ class TxState:
             covered = covered_by(check)
             _check_size(len(self.stored) + len(self._pages) + 1)
             if any(overlap(written, covered) for written in earlier):
-                start = covered[0].encode("latin-1").decode(errors="replace")
+                start = text_of(covered[0])
                 detail = f"a query or list would not see the earlier writes of this tx to keys from {start!r}"
                 raise _refusal("bad_request", f"{detail}: make it before those writes")
             self._pages.append((name, {"unchanged": check}))
+            if listing:  # the range of a query includes documents that do not match
+                self._listed.append(covered)
             self.responses += 1
 
         return add
@@ -217,6 +248,7 @@ class TxState:
                 _check_key(key)
                 self._written[key] = len(self._writes)
             self._writes.append(op)
+            self._preceding.append(len(self.ops))
             return
         earlier = self._writes[self._written[key]]
         if earlier["op"] not in _REPLACING or op["op"] not in _REPLACING:
@@ -228,7 +260,15 @@ class TxState:
         self._writes[self._written[key]] = op
 
     def operations(self) -> list[object]:
-        return [*self._writes, *operations(self.ops)]
+        """Returns the writes and the `ops` in the order in which the function has made them."""
+        merged: list[object] = [*operations(self.ops)]
+        for i, (op, preceding) in enumerate(zip(self._writes, self._preceding, strict=True)):
+            merged.insert(i + preceding, op)
+        return merged
+
+    def replaced(self) -> list[tuple[str, int]]:
+        """Returns the keys that were both read and written, with the revisions that were read."""
+        return [(key, raw["mod_revision"] if raw else 0) for key, raw in self.stored.items() if key in self._written]
 
     def reads(self) -> list[tuple[str, Fields]]:
         """Returns a comparison for each read, with its key or the name of its query or listing."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from ._api import Api
 from ._arguments import check_naturals
-from ._errors import PermanentError, TrivetError, has_code, log, warn_ignored
+from ._errors import CLOSED, PermanentError, TrivetError, has_code, log, warn_ignored
 from ._http import Response
 from ._job import EXIT_TIME, BaseJob, Source
 from ._renewal import keep_alive
@@ -67,6 +67,8 @@ class Worker:
         self._runtime.spawn(self._shut_down)
         try:
             await self._receive_all()
+            if self.api.closed and not (self.stop and self.stop.is_set()):
+                raise TrivetError(CLOSED.copy())
         except asyncio.CancelledError:
             self._handling.set()
             raise
@@ -93,13 +95,16 @@ class Worker:
         self.api.process.transport.sweep()
 
     def _stopping(self) -> bool:
-        return bool((self.stop and self.stop.is_set()) or self._receiving.is_set() or self._source.inherited)
+        return bool((self.stop and self.stop.is_set()) or self._receiving.is_set() or self.api.closed or self._source.inherited)
 
     async def _shut_down(self) -> None:
         try:
             while not self._stopping():
                 await self._runtime.wait(self._receiving, TICK)
-            await self._runtime.wait(self._handling, self.grace)
+            # A closed client cannot acknowledge or renew a job, so the handlers get no more grace.
+            end = monotonic() + self.grace
+            while not (self.api.closed or self._handling.is_set()) and (left := end - monotonic()) > 0:
+                await self._runtime.wait(self._handling, min(left, TICK))
             self._handling.set()
             await self._runtime.wait(self._ending, 2 * EXIT_TIME)
         finally:
@@ -125,7 +130,7 @@ class Worker:
                 denied = error.code in ("unauthenticated", "permission_denied")
                 denied_since = min(denied_since, monotonic()) if denied else math.inf
                 refused = not accepted and (denied or error.code in ("bad_request", "bad_key"))
-                if refused or error.code == "closed" or monotonic() - denied_since > DENIED_FOR:
+                if refused or monotonic() - denied_since > DENIED_FOR:
                     raise
                 log.warning("queue %s: receiving jobs failed; retrying: %s", self.queue, error)
                 await self._runtime.wait(self._receiving, 0.5)

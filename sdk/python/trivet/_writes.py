@@ -18,11 +18,11 @@ def key_field(key: str) -> Fields:
     return {"key64": b64encode(key.encode(errors="surrogateescape")).decode()}
 
 
-def _ttl(ttl: Duration | None) -> str | None:
+def _ttl(ttl: Duration | None, option: str = "ttl") -> str | None:
     # An update sends its TTL only if its key is missing, so the member cannot check this.
-    if ttl is not None and in_seconds(ttl, "ttl") <= 0:
-        raise TrivetError({"code": "bad_request", "status": 400, "detail": f"ttl must be positive, not {ttl}"})
-    return duration(ttl)
+    if ttl is not None and in_seconds(ttl, option) <= 0:
+        raise TrivetError({"code": "bad_request", "status": 400, "detail": f"{option} must be positive, not {ttl}"})
+    return duration(ttl, option)
 
 
 def put_fields(
@@ -32,9 +32,7 @@ def put_fields(
     keep_ttl: bool = False,
     evictable: bool = False,
 ) -> Fields:
-    if (
-        ttl_pauses and ttl is None
-    ):  # an update sends its TTL only if its key is missing, so the member cannot check this
+    if ttl_pauses and ttl is None:
         raise TypeError("ttl_pauses needs a ttl")
     check_expiry(keep_ttl, ttl, expires_at)
     return present(
@@ -44,6 +42,21 @@ def put_fields(
         keep_lease=keep_ttl or None,
         evictable=evictable or None,
     )
+
+
+def new_key_fields(ttl_if_new: Duration | None, ttl_pauses: bool, ttl: object) -> Fields:
+    """Returns the fields with which an update creates a key.
+
+    It refuses `ttl`, which in every other write applies to an existing key too.
+    """
+    if ttl is not OMITTED:
+        raise TypeError(
+            "an update takes no ttl, because an existing key keeps its own: pass ttl_if_new for a key that the update "
+            "creates, or call tx.put with a ttl to replace it"
+        )
+    if ttl_pauses and ttl_if_new is None:
+        raise TypeError("ttl_pauses needs a ttl_if_new")
+    return present(ttl=_ttl(ttl_if_new, "ttl_if_new"), ttl_pauses=ttl_pauses or None)
 
 
 def enqueue_fields(

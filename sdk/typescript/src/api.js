@@ -16,6 +16,7 @@ import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, orMissing, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
 import { observe, trace } from './hooks.js';
+import { followGuard } from './lock.js';
 import { operationOf } from './operation.js';
 import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
@@ -90,7 +91,7 @@ export class Api {
     const { repeatable = method === 'GET' || method === 'HEAD', write = !repeatable, urgent, wait } = options;
     const call = this.#prepare(method, path, options, write, now());
     const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'];
-    return this.#follow(call, this.#queue(call, repeatable, gate), Boolean(gate && (write || urgent)));
+    return this.#follow(call, options, this.#queue(call, repeatable, gate), Boolean(gate && (write || urgent)));
   }
 
   /**
@@ -104,7 +105,7 @@ export class Api {
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
     const batcher = write ? this.#batchers.writes : options.op === 'query' || options.op === 'range' ? this.#batchers.queries : this.#batchers.reads;
-    return /** @type {Promise<T>} */ (this.#follow(call, batcher.add(call, options.together || batcher.gathers() ? operationOf(call, options) : undefined, began), write));
+    return /** @type {Promise<T>} */ (this.#follow(call, options, batcher.add(call, options.together || batcher.gathers() ? operationOf(call, options) : undefined, began), write));
   }
 
   /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */
@@ -116,10 +117,11 @@ export class Api {
     return call;
   }
 
-  /** @type {<T>(call: Call, result: Promise<T>, drained: boolean) => Promise<T>} */
-  #follow(call, result, drained) {
+  /** @type {<T>(call: Call, options: ApiOptions, result: Promise<T>, drained: boolean) => Promise<T>} */
+  #follow(call, { guard }, result, drained) {
     const { onCall } = this.transport.config;
     if (onCall && !call.stream) observe(call, result, onCall);
+    if (typeof guard === 'object') followGuard(guard, result);
     if (drained) this.finish(result);
     return result;
   }

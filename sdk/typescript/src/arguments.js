@@ -1,6 +1,7 @@
 // Checks the types of arguments. A member would refuse most of these too, but under the names of the HTTP API. The
 // code stays bad_request, because services pass on their callers' numbers unchecked.
 import { inspect, types } from 'node:util';
+import { isTemporal } from './duration.js';
 import { segment } from './encoding.js';
 import { TrivetError } from './errors.js';
 
@@ -24,7 +25,10 @@ const integer = ['an integer of at most 64 bits', (value) => isInteger(value, -l
 /** @type {Type} */
 const natural = ['an integer from 0 to 2^53 - 1', (value) => isInteger(value, 0n, largestRevision)];
 /** @type {Type} */
-const date = ['a valid Date', (value) => types.isDate(value) && !Number.isNaN(value.getTime())];
+const date = [
+  'a valid Date or a Temporal.Instant',
+  (value) => (types.isDate(value) ? !Number.isNaN(value.getTime()) : isTemporal(value, 'Instant')),
+];
 
 /** @type {Map<string, Type>} */
 const typesByName = new Map([

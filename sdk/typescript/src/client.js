@@ -7,9 +7,11 @@ import { milliseconds } from './duration.js';
 import { bytesOf, duration, encodeTxn, encodeValue, itemOf, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
+import { guardOnError } from './hooks.js';
 import { lock, withLock } from './lock.js';
 import { OnceRecord } from './once.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
+import { refuseOutsideWrites } from './outside-writes.js';
 import { list, matches, queryPage } from './pages.js';
 import { request } from './request.js';
 import { now, pause } from './time.js';
@@ -107,6 +109,7 @@ export class Trivet {
    */
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
+    refuseOutsideWrites(this.#api, [{ op: 'put', key }]);
     return this.#api.operate('PUT', keyPath(key), { ...forWrite(options, ...putOptions, 'ifRevision'), op: 'put', subject: key, query: putFields(options), encoded: encodeValue(value) });
   }
 
@@ -114,6 +117,7 @@ export class Trivet {
    * Runs a function as a serializable transaction, and returns its result. The writes that it makes through `tx` commit
    * together, and only if nothing that it has read through `tx` has changed. Otherwise it runs again, so it must have no
    * other effects. If it throws, nothing is written, and its error is passed on unless its reads were inconsistent.
+   * It must await its reads, and must not write what it has read through the client. The timeout includes its time.
    * @template R
    * @param {(tx: t.Tx) => R | Promise<R>} body
    * @param {t.TransactionOptions} [options]
@@ -128,7 +132,7 @@ export class Trivet {
   /**
    * Replaces a key's value with what the function returns for it, and returns that. The function gets undefined for a
    * missing key, and runs again after a concurrent write. The key keeps its TTL, and unchanged numbers keep their digits.
-   * The function's second argument is the `tx` of the update's transaction.
+   * `ttlIfNew` is the TTL of a key that the update creates. The function's second argument is the `tx` of the update's transaction.
    * @template [T=unknown]
    * @param {string} key
    * @param {(value: T | undefined, tx: t.Tx) => T | Promise<T>} change
@@ -180,6 +184,7 @@ export class Trivet {
     const shared = forWrite(options, 'ifRevision');
     checkPatch(patch);
     requireExistingKey('patch', options.ifRevision);
+    refuseOutsideWrites(this.#api, [{ op: 'patch', key }]);
     return this.#api.operate('PATCH', keyPath(key), { ...shared, op: 'patch', subject: key, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
   }
 
@@ -191,6 +196,7 @@ export class Trivet {
   async delete(key, options = {}) {
     const shared = forWrite(options, 'ifRevision');
     requireExistingKey('delete', options.ifRevision);
+    refuseOutsideWrites(this.#api, [{ op: 'delete', key }]);
     /** @type {{deleted: number}} */
     const { deleted } = await this.#api.operate('DELETE', keyPath(key), { op: 'delete', subject: key, ...shared });
     return deleted > 0;
@@ -211,6 +217,7 @@ export class Trivet {
     // Before options, undefined is the way to skip the delta. As the last argument, it is an amount that was not found.
     if (arguments.length === 2 && arguments[1] === undefined) throw new TypeError('the delta is undefined: to add 1, omit it');
     checkTypes({ delta });
+    refuseOutsideWrites(this.#api, [{ op: 'add', key }]);
     if ('field' in Object(options)) {
       const shared = forWrite(options, ...addOptions), then = [addOperation(key, delta, options)];
       /** @type {Promise<t.TxnResult>} */
@@ -244,6 +251,7 @@ export class Trivet {
    */
   async txn(txn, options = {}) {
     refuseUnknown('the transaction', txn, 'if', 'then', 'else', 'guard');
+    refuseOutsideWrites(this.#api, [{ ...txn, op: 'txn' }]);
     return this.#api.operate('POST', '/v1/txn', { op: 'txn', query: { values }, body: encodeTxn(txn), ...forWrite(options) });
   }
 
@@ -313,7 +321,7 @@ export class Trivet {
    */
   watch(options) {
     refuseUnknown('the options', options, 'key', 'prefix', 'after', 'signal', 'onError');
-    return watch(this.#api, { ...withoutNulls(options), after: revisionOf(options.after) });
+    return watch(this.#api, { ...guardOnError(withoutNulls(options)), after: revisionOf(options.after) });
   }
 
   /**
@@ -385,7 +393,7 @@ export class Trivet {
    */
   async work(queue, handler, options = {}) {
     refuseUnknown('the options', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
-    return new Worker(this.#api, queue, handler, withoutNulls(options.maxAttempts === null ? { ...options, maxAttempts: 0 } : options)).run();
+    return new Worker(this.#api, queue, handler, guardOnError(withoutNulls(options.maxAttempts === null ? { ...options, maxAttempts: 0 } : options))).run();
   }
 
   /**
@@ -398,7 +406,7 @@ export class Trivet {
    */
   async every(queue, period, options = {}) {
     refuseUnknown('the options', options, 'signal', 'onError');
-    return every(this, this.#api, queue, milliseconds('period', period), withoutNulls(options));
+    return every(this, this.#api, queue, milliseconds('period', period), guardOnError(withoutNulls(options)));
   }
 
   /**
@@ -413,7 +421,7 @@ export class Trivet {
     return request(this.#api, method.toUpperCase(), path, options);
   }
 
-  /** Lets pending writes finish, and ends all other calls, watches and renewals. Stop workers and release locks first. */
+  /** Lets pending writes finish, and ends all other calls, watches, workers and renewals. Stop workers and release locks first. */
   close() {
     return this.#api.close();
   }

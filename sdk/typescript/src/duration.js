@@ -1,4 +1,4 @@
-// Reads durations: milliseconds, or strings in the syntax of the HTTP API.
+// Reads durations: milliseconds, strings in the syntax of the HTTP API, or values of Temporal.
 /** @import { Duration } from './types.js' */
 import { inspect } from 'node:util';
 
@@ -33,6 +33,17 @@ function parseDuration(text) {
   return text.startsWith('-') ? -sum : sum;
 }
 
+/** It avoids `instanceof`, which fails across Jest's contexts. @type {(value: unknown, type: string) => boolean} */
+export const isTemporal = (value, type) => Object.prototype.toString.call(value) === `[object Temporal.${type}]`;
+
+/** A day has 24 hours, as in a string. @type {(option: string, value: Temporal.Duration) => number} */
+function lengthOf(option, value) {
+  if (value.years || value.months) {
+    throw new TypeError(`${option} must not have years or months, whose length varies: give ${value} in days`);
+  }
+  return value.weeks * 7 * day + value.with({ weeks: 0 }).total('milliseconds');
+}
+
 /**
  * Returns the value of an option in milliseconds, or undefined if it is null or undefined. Errors name the option.
  * @template {Duration | null | undefined} D
@@ -44,6 +55,7 @@ export function milliseconds(option, value) {
   if (value === undefined || value === null || (typeof value === 'number' && !Number.isNaN(value))) {
     return /** @type {never} */ (value ?? undefined);
   }
+  if (isTemporal(value, 'Duration')) return /** @type {never} */ (lengthOf(option, /** @type {never} */ (value)));
   const ms = typeof value === 'string' ? parseDuration(value.trim()) : NaN;
   if (Number.isNaN(ms)) {
     throw new TypeError(

@@ -23,7 +23,7 @@ export class TrivetError extends Error {
     const doubt = problem.outcome === 'unknown' ? ' (the write may have been applied)' : '';
     super(`${problem.code}: ${problem.detail ?? problem.title}${doubt}`, options);
     this.name = 'TrivetError';
-    /** The API's code, or `unavailable`, `aborted`, `closed` or `lock_lost`. */
+    /** The API's code, or `unavailable`, `timeout`, `aborted`, `closed` or `lock_lost`. */
     this.code = problem.code;
     /** `unknown` means that the write may have been applied, or may still be. */
     this.outcome = problem.outcome ?? 'not_applied';

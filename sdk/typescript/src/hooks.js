@@ -35,6 +35,21 @@ function guarded(name, hook) {
   }
 }
 
+/**
+ * Returns options whose `onError` cannot end the worker, schedule or watch that calls it. If it fails, both errors are printed.
+ * @type {<O extends {onError?: (...given: never[]) => unknown}>(options: O) => O}
+ */
+export function guardOnError(options) {
+  const { onError } = options;
+  if (onError === undefined) return options;
+  if (typeof onError !== 'function') throw new TypeError('onError must be a function');
+  const call = (/** @type {never[]} */ ...given) =>
+    void Promise.try(onError, ...given).catch((failure) =>
+      console.error(`trivet: the hook onError has failed to handle ${describe(given[0])}:`, failure),
+    );
+  return { ...options, onError: call };
+}
+
 /** Adds the hook's header to a call that has none. @type {(call: Call, traceparent: () => unknown) => void} */
 export function trace(call, traceparent) {
   const value = guarded('traceparent', traceparent);

@@ -10,6 +10,15 @@ const last = '\u0100';
 /** @type {(a: KeyRange, b: KeyRange) => boolean} */
 export const overlap = (a, b) => a[0] < b[1] && b[0] < a[1];
 
+/** Returns the range of one key. @type {(key: string) => KeyRange} */
+export function rangeOf(key) {
+  const bytes = Buffer.from(key).toString('latin1');
+  return [bytes, `${bytes}\0`];
+}
+
+/** Returns a bound as text. @param {string} bound */
+export const textOf = (bound) => Buffer.from(bound, 'latin1').toString();
+
 /** Returns the ranges that an operation may write. @type {(op: unknown) => KeyRange[]} */
 export function writtenBy(op) {
   const fields = /** @type {Record<string, unknown>} */ (op ?? {});

@@ -19,6 +19,14 @@ const longestBalancedPart = 10_000;
 /** @type {(name: string, cause?: unknown) => TrivetError} */
 const lostError = (name, cause) => new TrivetError({ code: 'lock_lost', detail: `the lock ${name} was lost, so another process may have held it` }, { cause });
 
+/** The guards whose failure a write has reported. @type {WeakSet<object>} */
+const failedGuards = new WeakSet();
+
+/** Notes whether a write finds that its lock was lost. @type {(guard: object, result: Promise<unknown>) => void} */
+export function followGuard(guard, result) {
+  result.catch((error) => hasCode(error, 'guard_failed') && failedGuards.add(guard));
+}
+
 const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
 /** @type {(api: Api, name: string, options: ApiOptions & {ttl?: number, owner?: string}) => Promise<Lock>} */
@@ -55,7 +63,11 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
         const wasHeld = await (freed = claim.free(token)) ?? !late;
         if (noticed || !wasHeld) throw noticed ?? lostError(name);
       };
-      return { name, token, signal: held.signal, release, [Symbol.asyncDispose]: release };
+      // If the disposal threw too, the scope would end with a SuppressedError, which has no code.
+      const dispose = () => release().catch((error) => { if (!failedGuards.has(handle)) throw error; });
+      /** @type {Lock} */
+      const handle = { name, token, signal: held.signal, release, [Symbol.asyncDispose]: dispose };
+      return handle;
     } catch (error) {
       giveUp(error);
       // The lock can expire before its grant arrives.

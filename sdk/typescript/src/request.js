@@ -2,11 +2,13 @@
 /** @import { Api, ApiOptions } from './api.js' */
 /** @import { Attempt } from './member.js' */
 /** @import { RequestOptions } from './types.js' */
+import { unescape } from 'node:querystring';
 import { gunzipSync } from 'node:zlib';
 import { requireNestedValues, requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
 import { parse, segment } from './encoding.js';
 import { common, withoutNulls } from './options.js';
+import { refuseOutsideWrites } from './outside-writes.js';
 
 const receiveRoute = /^(\/v1\/queues\/[^/?]+)\/receive(?:\?|$)/;
 /** These refuse a session too, but only the caller knows whether repeating them is harmless. */
@@ -27,12 +29,21 @@ export async function request(api, method, path, options) {
   if (write && sessionlessRoutes.test(path) && !options.repeatable && !headers['idempotency-key']) {
     throw new TypeError('a retry of this route may be applied again: if that is harmless, pass repeatable: true');
   }
+  if (write) refuseOutsideWrites(api, operationsOf(path, options));
   const wait = milliseconds('wait', options.wait);
   /** @type {ApiOptions} */
   const call = { ...withoutNulls(options), body: options.body, timeout, wait, write };
   const queuePath = receiveRoute.exec(path)?.[1];
   if (queuePath) Object.assign(call, { repeatable: true, unused: refund.bind(null, api, queuePath) });
   return contentOf(await api.send(method, path, call));
+}
+
+/** Returns the operations on keys that a write amounts to. @type {(path: string, options: RequestOptions) => unknown[]} */
+function operationsOf(path, { query, body }) {
+  const [route = '', parameters] = path.split('?');
+  if (route === '/v1/txn') return [{ .../** @type {object} */ (body), op: 'txn' }];
+  if (!route.startsWith('/v1/kv/') || query?.touch || new URLSearchParams(parameters).has('touch')) return [];
+  return [{ op: 'put', key: unescape(route.slice('/v1/kv/'.length)) }];
 }
 
 /** @type {<T>(attempt: Attempt) => T} */

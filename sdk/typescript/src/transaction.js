@@ -11,11 +11,12 @@
  * @property {(txn: Txn) => Promise<TxnResult>} [commit] Sends the commit, even if the function has written nothing.
  */
 import { hasCode, TrivetError } from './errors.js';
+import { conflictPause } from './fairness.js';
+import { refuseOutsideWrites } from './outside-writes.js';
 import { isKey, ReadTurn } from './read-turn.js';
 import { now, pause } from './time.js';
+import { TxLimit } from './tx-limit.js';
 import { TxState } from './tx-state.js';
-
-const longestPause = 1000;
 
 /**
  * Calls the function until an attempt has no conflict or too little time is left, and returns its result.
@@ -23,18 +24,25 @@ const longestPause = 1000;
  */
 export async function transact(api, body, options) {
   const { keys = [], timeout = api.transport.config.timeout, signal } = options;
-  const deadline = now() + timeout;
+  const limit = new TxLimit(timeout, signal);
+  const { deadline } = limit;
   const readTurn = new ReadTurn(api.turns, keys.length > 0, deadline, signal);
   let turnKeys = keys;
   let turn = await api.turns.take(turnKeys, 0, deadline, signal);
   let state;
   try {
-    for (let conflicts = 1; ; conflicts++) {
-      state = new TxState(api, readTurn, deadline, signal);
+    for (;;) {
+      state = new TxState(api, readTurn, limit);
       const began = now() - readTurn.waited;
       const outcome = await attempt(state, turn, body, options);
-      if (outcome) return outcome.result;
       const round = now() - readTurn.waited - began;
+      if (outcome?.revision) {
+        for (const [key, read] of state.replaced()) {
+          api.turns.yields.committed(key, read, outcome.revision, round, limit.conflicts > 0);
+        }
+      }
+      if (outcome) return outcome.result;
+      const conflicts = ++limit.conflicts;
       const changed = await changedReads(state, [...turnKeys, readTurn.name], options.record?.key);
       const others = changed.filter((name) => !turnKeys.includes(name));
       readTurn.conflicted(others);
@@ -42,12 +50,8 @@ export async function transact(api, body, options) {
       if (otherKey) turnKeys = [...keys, otherKey];
       // Without a margin, the last commit could time out in flight, which would leave its outcome unknown.
       const spare = deadline - now() - round - Math.min(round, timeout / 10);
-      if (spare <= 0) {
-        const detail = 'other writes changed what the transaction had read until its timeout';
-        throw new TrivetError({ code: 'precondition_failed', detail });
-      }
-      // The first pauses are short, because other transactions may be waiting for this one's turn.
-      await pause(Math.random() * Math.min(round * Math.min(2 ** conflicts / 8, 64), longestPause, spare), signal);
+      if (spare <= 0) throw limit.conflicted();
+      await pause(Math.random() * Math.min(conflictPause(round, conflicts), spare), signal);
       if (otherKey || !turn.granted()) {
         readTurn.end(true); // the turns of the keys come first, or two transactions could wait for each other
         turn.end();
@@ -61,8 +65,8 @@ export async function transact(api, body, options) {
 }
 
 /**
- * Calls the function once. It returns undefined after a conflict.
- * @type {<R>(state: TxState, turn: Turn, body: (state: TxState) => R | Promise<R>, options: ApiOptions & Plan) => Promise<{result: R} | undefined>}
+ * Calls the function once. It returns undefined after a conflict, and the revision if it has committed.
+ * @type {<R>(state: TxState, turn: Turn, body: (state: TxState) => R | Promise<R>, options: ApiOptions & Plan) => Promise<{result: R, revision?: number} | undefined>}
  */
 async function attempt(state, turn, body, { keys = [], record, guard, commit }) {
   turn.writes = false;
@@ -71,15 +75,10 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
   if (stored) return { result: /** @type {never} */ (record.replay(stored)) };
   let result;
   try {
-    try {
-      result = await turn.run(() => body(state));
-    } finally {
-      await state.close();
-    }
-    if (state.refused) throw state.refused;
+    result = await state.run(() => turn.run(() => body(state)));
   } catch (error) {
     // The reads may come from different revisions, and so show a state that never existed.
-    if (state.readFailed || (await consistent(state, { cause: error }))) throw error;
+    if (state.cutShort || (await consistent(state, { cause: error }))) throw error;
     return undefined;
   }
   const then = state.operations();
@@ -91,8 +90,10 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
   }
   if (then.length === 0 && guard === undefined && !commit) return (await consistent(state)) ? { result } : undefined;
   commit ??= (body) => state.api.operate('POST', '/v1/txn', { op: 'txn', body, guard, ...state.limits() });
+  refuseOutsideWrites(state.api, then); // this transaction may be part of another one's function
   try {
-    return (await commit({ if: comparisons(state), then })).succeeded ? { result } : undefined;
+    const { succeeded, revision } = await commit({ if: comparisons(state), then });
+    return succeeded ? { result, revision } : undefined;
   } catch (error) {
     if (!record?.key || !hasCode(error, 'guard_failed')) throw withSubject(error, then);
     // A duplicate may have committed since the read, so the failure of this attempt is not yet the request's.
@@ -109,10 +110,12 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
  */
 export function withSubject(error, writes) {
   if (!(error instanceof TrivetError)) return error;
-  const [, position, rest] = /^then\[(\d+)\](?:: |\.)(.*)/s.exec(error.problem.detail ?? '') ?? [];
+  const [operation = '', position] = /^then\[(\d+)\]/.exec(error.problem.operation ?? '') ?? [];
   const { key, queue } = /** @type {{key?: string, queue?: string}} */ (writes[Number(position)] ?? {});
   if (!key && !queue) return error;
-  const detail = `${key ? 'key' : 'queue'} ${JSON.stringify(key || queue)}: ${rest}`;
+  let { detail = error.problem.title ?? '' } = error.problem;
+  if (detail.startsWith(operation)) detail = detail.slice(operation.length + 1).trimStart();
+  detail = `${key ? 'key' : 'queue'} ${JSON.stringify(key || queue)}: ${detail}`;
   return new TrivetError({ ...error.problem, detail });
 }
 
@@ -120,7 +123,7 @@ export function withSubject(error, writes) {
 const comparisons = (state) => state.reads().map(([, comparison]) => comparison);
 
 /** @type {(state: TxState, body: Txn) => Promise<TxnResult>} */
-const evaluate = (state, body) =>
+const evaluate = async (state, body) =>
   state.api.operate('POST', '/v1/txn', { op: 'txn', body, repeatable: true, ...state.limits() });
 
 /**

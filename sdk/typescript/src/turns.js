@@ -1,4 +1,5 @@
 import { hasCode } from './errors.js';
+import { Yields } from './fairness.js';
 import { Gate } from './gate.js';
 import { now } from './time.js';
 
@@ -28,6 +29,8 @@ export class Turns {
    * @type {Map<string, {gate: Gate, users: number, read?: string}>}
    */
   #lines = new Map();
+  /** Turns are among one client's updates, and yields among clients. */
+  yields = new Yields();
 
   /** Returns the `read` with which the turn at a key was last taken. @param {string} key */
   readOf(key) {

@@ -2,6 +2,7 @@
 /** @import { NumberText } from './encoding.js' */
 /** @import { KeyRange } from './key-ranges.js' */
 /** @import { ReadTurn } from './read-turn.js' */
+/** @import { TxLimit } from './tx-limit.js' */
 /** @import { Compare, Item, Op, OpResult, Query, RawItem, TxnResult } from './types.js' */
 /**
  * @typedef {object} Read
@@ -12,9 +13,11 @@ import { isUtf8 } from 'node:buffer';
 import { setImmediate } from 'node:timers/promises';
 import { encodeTxn, encodeValue, hasInexactNumber, itemOf, parse, parseNumbersAsText, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
-import { coveredBy, overlap, writtenBy } from './key-ranges.js';
+import { coveredBy, overlap, rangeOf, textOf, writtenBy } from './key-ranges.js';
 import { originalNumbers } from './numbers.js';
-import { now } from './time.js';
+import { runWithin } from './outside-writes.js';
+import { now, pause } from './time.js';
+import { TxRead } from './tx-read.js';
 
 /** The limit on a transaction's comparisons, and on its operations. */
 const maxOperations = 512;
@@ -33,37 +36,96 @@ export class TxState {
   #pages = [];
   /** @type {Op[]} */
   #writes = [];
+  /** For each of `#writes`, the number of `ops` that precede it. @type {number[]} */
+  #preceding = [];
   /** The index in `#writes` of each key's operation. @type {Map<string, number>} */
   #written = new Map();
   /** @type {Map<string, NumberText>} */
   #numbers = new Map();
   /** @type {Set<Promise<unknown>>} */
   #pending = new Set();
+  /** The reads that the function is not yet known to have awaited. @type {TxRead<unknown>[]} */
+  #given = [];
+  /** The keys that the function has asked for, or that a query has returned. @type {Set<string>} */
+  #seen = new Set();
+  /** The ranges that the function has listed. @type {KeyRange[]} */
+  #listed = [];
   #over = false;
+  /** The error of a timeout or a signal that has ended the wait for the function. @type {TrivetError | undefined} */
+  #abandoned;
   /** The raw operations of `tx.ops`. The function may change this array until it returns. @type {Op[]} */
   ops = [];
   /** The number of responses that were read. Only one is sure to show a state that has existed. */
   responses = 0;
   /** The first error of a read or a write. It prevents the commit. @type {unknown} */
   refused;
-  /** Set if the cluster has failed a read, in which case validating the others would probably fail too. */
-  readFailed = false;
+  /** Set if the cluster has failed a read or the call has ended, in which case validating the reads would fail too. */
+  cutShort = false;
 
   /**
    * @param {Api} api
    * @param {ReadTurn} turn
-   * @param {number} deadline
-   * @param {AbortSignal} [signal]
+   * @param {TxLimit} limit
    */
-  constructor(api, turn, deadline, signal) {
+  constructor(api, turn, limit) {
     this.api = api;
     this.turn = turn;
-    this.deadline = deadline;
-    this.signal = signal;
+    this.limit = limit;
   }
 
   limits() {
-    return { timeout: this.deadline - now(), signal: this.signal };
+    return this.limit.ofRequest();
+  }
+
+  /**
+   * Calls the function, and returns its result unless a call of the `tx` prevents the commit.
+   * @type {<R>(body: () => Promise<R>) => Promise<R>}
+   */
+  async run(body) {
+    let result;
+    try {
+      result = await this.limit.run(
+        () => runWithin(this, body),
+        (error) => {
+          this.refused ??= error;
+          this.#abandoned = error;
+          this.cutShort = this.#over = true;
+        },
+      );
+      if (!this.#given.every((read) => read.awaited)) {
+        this.refused ??= new TypeError(
+          'a read of a tx was not awaited, so nothing was committed: await each of its reads, and each function that makes one',
+        );
+      }
+    } finally {
+      await this.#close();
+    }
+    if (this.refused) throw this.refused;
+    return /** @type {never} */ (result);
+  }
+
+  /**
+   * Fails, and prevents the commit, if the function has read what it is about to write through the client.
+   * @param {KeyRange[]} ranges
+   */
+  refuseOutside(ranges) {
+    if (this.#over) return;
+    const read = [...Array.from(this.#seen, rangeOf), ...this.#listed];
+    for (const range of ranges) {
+      const [start] = read.find((each) => overlap(each, range)) ?? [];
+      if (start === undefined) continue;
+      const key = JSON.stringify(textOf(start > range[0] ? start : range[0]));
+      const error = new TypeError(
+        `the function of a transaction has read ${key} through its tx, and must not write it through the client, which each retry would repeat: write it through the tx`,
+      );
+      this.refused ??= error;
+      throw error;
+    }
+  }
+
+  /** Notes that the commit depends on a key. @param {string} key */
+  saw(key) {
+    this.#seen.add(key);
   }
 
   /**
@@ -72,6 +134,7 @@ export class TxState {
    */
   guarded(call) {
     try {
+      if (this.#abandoned) throw this.#abandoned;
       if (this.#over) throw new TypeError('a tx was used after its function had returned: await each of its calls');
       return call();
     } catch (error) {
@@ -81,23 +144,34 @@ export class TxState {
   }
 
   /** Is `guarded` for a read. @type {<T>(call: () => Promise<T>) => Promise<T>} */
-  async reading(call) {
+  reading(call) {
+    const read = TxRead.of(this.#read(call));
+    if (this.#given.at(-1)?.awaited) void this.#given.pop(); // a listing makes one for each item
+    this.#given.push(read);
+    return read;
+  }
+
+  /** @type {<T>(call: () => Promise<T>) => Promise<T>} */
+  async #read(call) {
     const result = this.guarded(call);
     this.#pending.add(result);
+    this.limit.charge(false);
     try {
       return await result;
     } catch (error) {
       this.refused ??= error;
-      this.readFailed ||= error instanceof TrivetError && (error.problem.status ?? 500) >= 500;
+      this.cutShort ||= error instanceof TrivetError && (error.problem.status ?? 500) >= 500;
       throw error;
     } finally {
       this.#pending.delete(result);
+      this.limit.charge(this.#pending.size === 0 && !this.#over);
     }
   }
 
   /** Returns the items of keys, as the earlier puts and deletes have left them. @type {<T>(keys: readonly string[]) => Promise<(Item<T> | undefined)[]>} */
   async getMany(keys) {
     const own = keys.map((key) => this.#ownWrite(key));
+    for (const [i, key] of keys.entries()) if (!own[i]) this.saw(key);
     const unread = keys.filter((key, i) => !own[i] && !this.#keys.has(key));
     for (const key of unread) if (this.turn.isDue(key, key)) await this.turn.take(key, key);
     await this.load(unread);
@@ -129,8 +203,7 @@ export class TxState {
 
   /** @param {string} key */
   #inOps(key) {
-    const [range] = this.ops.length > 0 ? writtenBy({ op: 'put', key }) : [];
-    return range !== undefined && this.ops.flatMap(writtenBy).some((written) => overlap(written, range));
+    return this.ops.flatMap(writtenBy).some((written) => overlap(written, rangeOf(key)));
   }
 
   /** Reports whether an operation may write the key. @param {string} key */
@@ -154,6 +227,12 @@ export class TxState {
     const unread = [...new Set(keys)].filter((key) => !this.#keys.has(key));
     if (unread.length === 0) return;
     if (this.#keys.size + this.#pages.length + unread.length > maxOperations) throw tooLarge();
+    const began = now();
+    const wait = Math.min(this.api.turns.yields.before(unread), (this.limit.deadline - began) / 4);
+    if (wait > 0) {
+      await pause(wait, this.limit.signal);
+      this.turn.waited += now() - began;
+    }
     const reads = await this.fetch(unread);
     // If concurrent gets have read the same key, the first one counts.
     for (const [i, key] of unread.entries()) if (!this.#keys.has(key)) this.#keys.set(key, reads[i] ?? {});
@@ -194,9 +273,9 @@ export class TxState {
   /**
    * Begins a query or a listing, and returns the function that takes the check of each of its pages. Its results do
    * not reflect the writes of this transaction, so it is refused if it covers one that was made before it began.
-   * @type {(subject: string, query: Query) => Promise<(check: string) => void>}
+   * @type {(kind: 'list' | 'query', subject: string, query: Query) => Promise<(check: string) => void>}
    */
-  async beginPages(subject, query) {
+  async beginPages(kind, subject, query) {
     const earlier = this.#ranges();
     const name = `\0${subject}\0${query.equal ?? ''}`;
     const read = String(Object.entries({ ...query, timeout: 0, signal: 0 }));
@@ -205,11 +284,12 @@ export class TxState {
       const covered = coveredBy(unchanged);
       if (this.#keys.size + this.#pages.length >= maxOperations) throw tooLarge();
       if (earlier.some((range) => overlap(range, covered))) {
-        const start = JSON.stringify(Buffer.from(covered[0], 'latin1').toString());
+        const start = JSON.stringify(textOf(covered[0]));
         const detail = `a query or list would not see the earlier writes of this tx to keys from ${start}: make it before those writes`;
         throw refusal('bad_request', detail);
       }
       this.#pages.push([name, { unchanged }]);
+      if (kind === 'list') this.#listed.push(covered); // that of a query includes documents that do not match
       this.responses++;
     };
   }
@@ -241,13 +321,14 @@ export class TxState {
     }
     if (key !== undefined) this.#written.set(key, at);
     this.#writes[at] = op;
+    this.#preceding[at] ??= this.ops.length;
   }
 
   /**
-   * Ends the function's use of the `tx`. A read that was not awaited may be followed by a write that comes too late,
-   * which must prevent the commit of the others.
+   * Ends the function's use of the `tx`. A read that is still in flight may hold a turn, or be followed by a write that
+   * comes too late, which must prevent the commit of the others.
    */
-  async close() {
+  async #close() {
     this.#over = true;
     Object.freeze(this.ops); // an operation that is added later would be lost, so adding it fails
     if (this.#pending.size === 0) return;
@@ -255,9 +336,17 @@ export class TxState {
     await setImmediate();
   }
 
-  /** @returns {Op[]} */
+  /** Returns the writes and the `ops` in the order in which the function has made them. @returns {Op[]} */
   operations() {
-    return [...this.#writes, ...this.ops.map(encodeTxn)];
+    const all = this.ops.map(encodeTxn);
+    for (const [i, op] of this.#writes.entries()) all.splice(i + (this.#preceding[i] ?? 0), 0, op);
+    return all;
+  }
+
+  /** Returns the keys that were both read and written, with the revisions that were read. @returns {[string, number][]} */
+  replaced() {
+    const keys = [...this.#written.keys()].filter((key) => this.#keys.has(key));
+    return keys.map((key) => [key, this.stored(key)?.mod_revision ?? 0]);
   }
 
   /** Returns a comparison for each read, with its key or the name of its query or listing. @returns {[string, Compare][]} */

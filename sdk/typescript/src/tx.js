@@ -41,9 +41,17 @@ export function txOf(state) {
     };
   };
 
-  /** @type {<T>(subject: string, query: t.Query, begin: (onCheck: OnCheck) => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
-  async function* iterate(subject, query, begin) {
-    const items = await state.reading(async () => begin(await state.beginPages(subject, query)));
+  /** @type {<T>(index: string, query: t.PageQuery, onCheck: OnCheck) => Promise<t.Page<T>>} */
+  async function checkedPage(index, query, onCheck) {
+    /** @type {t.Page<never>} */
+    const page = await queryPage(api, index, limited(query), onCheck);
+    for (const { key } of page.items) state.saw(key);
+    return page;
+  }
+
+  /** @type {<T>(kind: 'list' | 'query', subject: string, query: t.Query, begin: (onCheck: OnCheck) => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
+  async function* iterate(kind, subject, query, begin) {
+    const items = await state.reading(async () => begin(await state.beginPages(kind, subject, query)));
     for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
   }
 
@@ -56,14 +64,12 @@ export function txOf(state) {
         if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
         return state.getMany([...keys]);
       }),
-    list: (prefix, options = {}) => iterate(prefix, options, (onCheck) => list(api, prefix, limited(options), onCheck)),
+    list: (prefix, options = {}) =>
+      iterate('list', prefix, options, (onCheck) => list(api, prefix, limited(options), onCheck)),
     queryPage: (index, query = {}) =>
-      state.reading(async () => {
-        const onCheck = await state.beginPages(index, query);
-        return queryPage(api, index, limited(query), onCheck);
-      }),
+      state.reading(async () => checkedPage(index, query, await state.beginPages('query', index, query))),
     query: (index, query = {}) =>
-      iterate(index, query, (onCheck) => matches((page) => queryPage(api, index, limited(page), onCheck), query)),
+      iterate('query', index, query, (onCheck) => matches((page) => checkedPage(index, page, onCheck), query)),
     put: (key, value, options = {}) =>
       write(options, putOptions, () => ({ op: 'put', key, value64: state.encode(value, key), ...putFields(options) })),
     // The patch is copied, because the function may change it before the commit.

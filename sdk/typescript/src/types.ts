@@ -9,8 +9,12 @@ export * from './index.js';
 export type Integer = number | bigint;
 
 type DurationPart = `${number}${'ms' | 's' | 'm' | 'h' | 'd' | 'w' | 'y'}`;
-/** A string such as `'15m'` or `'1h30m'`, or a number of milliseconds. */
-export type Duration = number | DurationPart | `${DurationPart}${DurationPart}` | `${number}h${number}m${number}s`;
+/** Matches a type of Temporal, without requiring that the project's `lib` declares it. */
+interface TemporalValue<Name extends string> { readonly [Symbol.toStringTag]: `Temporal.${Name}`; toJSON(): string }
+/** A `Date` or a `Temporal.Instant`. */
+export type Time = Date | TemporalValue<'Instant'>;
+/** A string such as `'15m'` or `'1h30m'`, a number of milliseconds, or a `Temporal.Duration` without years and months. */
+export type Duration = number | TemporalValue<'Duration'> | DurationPart | `${DurationPart}${DurationPart}` | `${number}h${number}m${number}s`;
 
 /** Settings that are left out come from the environment variables of the CLI. */
 export interface Options {
@@ -71,15 +75,15 @@ export interface TxPutOptions {
   ttl?: Duration;
   /** Stops the TTL during an outage and in a backup, as a heartbeat needs. Otherwise it runs in real time. */
   ttlPauses?: boolean;
-  expiresAt?: Date;
+  expiresAt?: Time;
   keepTtl?: boolean;
   /** Makes the key a cache entry, which the cluster deletes when it needs the space. */
   evictable?: boolean;
 }
 export interface UpdateOptions extends WriteOptions {
-  /** Applies if the update creates the key. */
-  ttl?: Duration;
-  /** As for a put. */
+  /** The TTL of a key that the update creates. An existing key keeps its own, unless the function calls `tx.put`. */
+  ttlIfNew?: Duration;
+  /** Applies to `ttlIfNew`, as for a put. */
   ttlPauses?: boolean;
 }
 export interface TransactionOptions extends WriteOptions {
@@ -109,7 +113,7 @@ export interface Tx extends Pick<Trivet, 'list' | 'query' | 'queryPage'> {
   add(key: string, delta?: Integer, options?: TxAddOptions): void;
   enqueue(queue: string, value: unknown, options?: TxEnqueueOptions): void;
   cancelJob(queue: string, job: JobName): void;
-  /** Push any other operation of the API here, such as the deletion of a prefix. */
+  /** Push any other operation of the API here, such as the deletion of a prefix. All writes apply in the order in which they were made. */
   readonly ops: Op[];
 }
 /** Identifies a request that applies once. Its record is the key `prefix + key`. */
@@ -146,7 +150,7 @@ export type JobName = { id: string; unique?: never } | { unique: string; id?: ne
 export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}
 export interface TxEnqueueOptions {
   delay?: Duration;
-  runAt?: Date;
+  runAt?: Time;
   group?: string;
   unique?: string;
   /** Replaces the job with this `unique` key, instead of merging with it. If that job is running, it is not retried. */
@@ -181,7 +185,7 @@ export interface Written { revision: number; version: number }
 export interface Counter<N extends Integer = Integer> { value: N; revision: number; remaining?: number }
 export interface Enqueued { id: string; revision: number; merged?: boolean; replaced?: boolean }
 
-export type Scalar = string | Integer | boolean | Date;
+export type Scalar = string | Integer | boolean | Time;
 export interface IndexSpec {
   prefix: string;
   unique?: boolean;
@@ -224,12 +228,12 @@ export type Compare = { unchanged: string } | (Key | { prefix: string }) & Paylo
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: RawDuration; ttl_pauses?: boolean; expires_at?: Date | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: RawDuration; ttl_pauses?: boolean; expires_at?: Time | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: RawDuration } & Key)
   | ({ op: 'touch'; ttl?: RawDuration } & Key)
   | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
-  | ({ op: 'enqueue'; queue: string; delay?: RawDuration; run_at?: Date | string; group?: string; unique?: string; replace?: boolean } & Payload)
+  | ({ op: 'enqueue'; queue: string; delay?: RawDuration; run_at?: Time | string; group?: string; unique?: string; replace?: boolean } & Payload)
   | { op: 'ack' | 'extend'; queue: string; id: string; receipt: string }
   | { op: 'nack'; queue: string; id: string; receipt: string; delay?: RawDuration; error?: string; dead?: boolean; refund?: boolean }
   | { op: 'retry' | 'delete_job'; queue: string; id: string }
@@ -246,6 +250,8 @@ export interface OpResult extends Partial<Omit<RawItem, 'value'>> {
 export interface TxnResult { succeeded: boolean; revision: number; results: OpResult[] }
 export interface Problem {
   code: string; subcode?: string; status?: number; title?: string; detail?: string; outcome?: 'not_applied' | 'unknown'; retryable?: boolean;
+  /** The part of a transaction that has failed, such as `then[1]`. */
+  operation?: string;
   [field: string]: unknown;
 }
 

@@ -5,7 +5,7 @@ import { inspect } from 'node:util';
 import { checkTypes, nameSegment } from './arguments.js';
 import { milliseconds } from './duration.js';
 import { duration, encodeTxn, parse, segment, valueOf } from './encoding.js';
-import { describe, hasCode, PermanentError } from './errors.js';
+import { closedError, describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { Bell, now, pause } from './time.js';
 import { transact } from './transaction.js';
@@ -76,6 +76,14 @@ export class Worker {
     const { signal, grace } = this.options, stop = () => this.#receiving.abort();
     if (signal?.aborted) return;
     signal?.addEventListener('abort', stop);
+    let interrupted = false;
+    // A closed client cannot acknowledge or renew a job, so the handlers get no grace period.
+    const closed = () => {
+      interrupted = !this.#receiving.signal.aborted;
+      stop();
+      this.#handling.abort(closedError());
+    };
+    this.api.closers.add(closed);
     void aborted(this.#receiving.signal).then(async () => {
       await pause(grace, this.#ending.signal);
       this.#handling.abort(new Error('the worker is shutting down'));
@@ -89,7 +97,9 @@ export class Worker {
       signal?.removeEventListener('abort', stop);
       while (this.#running.size > 0) await Promise.all(this.#running); // an acknowledgment may bring further jobs
       this.#ending.abort();
+      this.api.closers.delete(closed);
     }
+    if (interrupted) throw closedError();
   }
 
   async #receiveAll() {

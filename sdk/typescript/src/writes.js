@@ -11,22 +11,22 @@ export const putOptions = ['ttl', 'ttlPauses', 'expiresAt', 'keepTtl', 'evictabl
 export const addOptions = ['min', 'max', 'ttl', 'field'];
 export const enqueueOptions = ['delay', 'runAt', 'group', 'unique', 'replace'];
 
-/** Returns a TTL as the API expects it. @param {{ttl?: t.Duration}} options */
-function ttlOf({ ttl }) {
+/** Returns a TTL as the API expects it. @type {(ttl: t.Duration | undefined, option?: string) => string | undefined} */
+export function ttlOf(ttl, option = 'ttl') {
   // An update sends its TTL only if its key is missing, so the member cannot check this.
-  if ((milliseconds('ttl', ttl) ?? 1) <= 0) {
-    throw new TrivetError({ code: 'bad_request', status: 400, detail: `ttl must be positive, not ${ttl}` });
+  if ((milliseconds(option, ttl) ?? 1) <= 0) {
+    throw new TrivetError({ code: 'bad_request', status: 400, detail: `${option} must be positive, not ${ttl}` });
   }
-  return duration(ttl);
+  return duration(ttl, option);
 }
 
 /** @param {t.TxPutOptions} options */
 export function putFields(options) {
   checkExpiry(options);
   return {
-    ttl: ttlOf(options),
+    ttl: ttlOf(options.ttl),
     ttl_pauses: options.ttlPauses || undefined,
-    expires_at: options.expiresAt?.toISOString(),
+    expires_at: options.expiresAt?.toJSON(),
     keep_lease: options.keepTtl || undefined,
     evictable: options.evictable || undefined,
   };
@@ -34,8 +34,8 @@ export function putFields(options) {
 
 /** @param {t.TxEnqueueOptions} options */
 export const enqueueFields = (options) => ({
-  delay: duration(options.delay === 0 ? undefined : options.delay, 'delay'),
-  run_at: options.runAt?.toISOString(),
+  delay: duration(milliseconds('delay', options.delay) || undefined, 'delay'),
+  run_at: options.runAt?.toJSON(),
   group: options.group ?? undefined,
   unique: options.unique,
   replace: options.replace || undefined,
@@ -44,7 +44,7 @@ export const enqueueFields = (options) => ({
 /** @type {(key: string, delta: t.Integer, options: t.TxAddOptions) => t.Op} */
 export function addOperation(key, delta, options) {
   const { field, min, max } = options;
-  const ttl = ttlOf(options);
+  const ttl = ttlOf(options.ttl);
   if (delta === undefined || delta === null) throw new TypeError(`the delta is ${delta}`);
   checkTypes({ delta });
   if (!('field' in options)) return { op: 'add', key, delta, min, max, ttl };

@@ -62,7 +62,7 @@ test('every kind of update runs again if, and only if, what it read through tx h
         let runs = 0;
         await update(room, async (_, tx) => {
           await read(tx, room);
-          if (++runs === 1) await trivet.put(`bookings/${written}/a`, { room: written, end: at(0) });
+          if (++runs === 1) await server.trivet.put(`bookings/${written}/a`, { room: written, end: at(0) });
           tx.ops.push({ op: 'add', key: `${room}/commits`, delta: 1, ttl: 600_000 });
           return runs;
         });

@@ -80,6 +80,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
   test('holds a group for a running handler after the next job was lost before its start', async () => {
     const ids = ['first', 'lost', 'last'], events = [], stop = new AbortController();
     const api = {
+      closers: new Set(),
       async send(_, path) {
         if (path.endsWith('/lost/extend')) throw new TrivetError({ code: 'job_lost' });
         if (path.endsWith('/last/extend')) events.push('renewed');

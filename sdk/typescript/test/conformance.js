@@ -1,4 +1,5 @@
 // Makes the calls of jepsen-lite/conformance, whose README describes the protocol, with this client.
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { createInterface } from 'node:readline';
 import { parse, stringify } from '../src/encoding.js';
 import { PermanentError, Trivet, TrivetError } from '../src/index.js';
@@ -6,7 +7,20 @@ import { PermanentError, Trivet, TrivetError } from '../src/index.js';
 const handles = [];
 const runs = [undefined];
 const cancelers = new Map();
-const durations = new Set(['ttl', 'delay', 'timeout', 'wait', 'visibility', 'job_timeout', 'grace', 'backoff']);
+/** Runs code in the async context of a tx's function. */
+const contexts = new Map();
+const withFailingHooks = new WeakSet();
+const durations = new Set([
+  'ttl',
+  'ttl_if_new',
+  'delay',
+  'timeout',
+  'wait',
+  'visibility',
+  'job_timeout',
+  'grace',
+  'backoff',
+]);
 
 const send = (message) => console.log(stringify(message));
 const handle = (object, fields) => ({ '!handle': handles.push(object) - 1, ...fields });
@@ -49,16 +63,32 @@ const split = (options, ...names) =>
     Object.fromEntries(Object.entries(options).filter(([k]) => names.includes(k) === named)),
   );
 
+function failingHook() {
+  throw new Error('a hook fails on purpose');
+}
+
+function open(_, [endpoints], { failingHooks, ...options }) {
+  const client = new Trivet(
+    endpoints,
+    failingHooks ? { ...options, onCall: failingHook, traceparent: failingHook } : options,
+  );
+  if (failingHooks) withFailingHooks.add(client);
+  return handle(client);
+}
+
+const errorHook = (client) => ({ onError: withFailingHooks.has(client) ? failingHook : () => {} });
+
 /** The calls that are not simply a method with its options last. */
 const calls = {
-  open: (_, [endpoints], options) => handle(new Trivet(endpoints, options)),
+  open,
+  ops: (tx, [ops]) => void tx.ops.push(...ops),
   txn: (client, _, options) => client.txn(...split(options, 'if', 'then', 'else')),
   create_index: (client, [name], options) =>
     client.createIndex(name, ...split(options, 'prefix', 'fields', 'unique', 'strict')),
   enqueue: async (on, args, options) => (await on.enqueue(...args, options))?.id,
   list: (on, args, options) => Array.fromAsync(on.list(...args, options)),
   query: (on, args, options) => Array.fromAsync(on.query(...args, options)),
-  watch: (client, _, options) => handle(client.watch({ onError() {}, ...options })),
+  watch: (client, _, options) => handle(client.watch({ ...errorHook(client), ...options })),
   next: async (watch) => (await watch.next()).value,
   async lock(client, [name], options) {
     const lock = await client.lock(name, options);
@@ -66,12 +96,13 @@ const calls = {
   },
   lost: (lock) => lock.signal.aborted,
   canceled: (job) => job.signal.aborted,
-  work: (client, args, options) => client.work(...args, { onError() {}, ...options }),
+  work: (client, args, options) => client.work(...args, { ...errorHook(client), ...options }),
 };
 
 /** Has the runner execute the function of a call. */
 async function run(id, argument, fields) {
   const { promise, resolve } = Promise.withResolvers();
+  contexts.set(argument, AsyncLocalStorage.snapshot());
   send({ id, run: runs.push(resolve) - 1, argument: handle(argument, encode(fields)) });
   const { result, error } = await promise;
   if (!error) return decode(result);
@@ -80,6 +111,10 @@ async function run(id, argument, fields) {
 }
 
 async function call({ id, method, ...request }) {
+  if (request.options?.within) {
+    const { within, ...options } = request.options;
+    return contexts.get(decode(within))(call, { id, method, ...request, options });
+  }
   const [on, args] = decode([request.on, request.args]);
   const options = optionsOf(decode(request.options ?? {}));
   if (request.cancelable) options.signal = cancelers.set(id, new AbortController()).get(id).signal;

@@ -29,7 +29,11 @@ test('a lock is released, and reports its loss', async () => {
   await assert.rejects(hold(revoke), { code: 'lock_lost' });
   await assert.rejects(
     hold((guard) => revoke(guard).then(() => trivet.put(name, 2, { guard }))),
-    ({ error, suppressed }) => error.code === 'lock_lost' && suppressed.code === 'guard_failed',
+    { code: 'guard_failed' },
+  );
+  await assert.rejects(
+    hold((guard) => revoke(guard).then(() => trivet.update(name, () => 2, { guard }))),
+    { code: 'guard_failed' },
   );
 });
 

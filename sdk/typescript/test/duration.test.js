@@ -22,7 +22,29 @@ test('reads a duration as a member does', async () => {
   assert.deepEqual([milliseconds('delay', '-1.5s'), milliseconds('delay', '0')], [-1500, 0]);
 });
 
-test('every duration may be a string, and an error names its option', async () => {
+test('a Temporal.Duration has a fixed length', () => {
+  const length = (text) => milliseconds('ttl', Temporal.Duration.from(text));
+  assert.deepEqual(['PT0S', '-PT1.5S', 'P1W1DT1H'].map(length), [0, -1500, milliseconds('ttl', '8d1h')]);
+  for (const text of ['P1M', 'P1Y']) assert.throws(() => length(text), /^TypeError: ttl must not have years or months/);
+});
+
+test('a time may be a Temporal.Instant', async () => {
+  const key = `${name}-instant`;
+  const time = Temporal.Now.instant().add({ hours: 1, nanoseconds: 1 });
+  await trivet.put(`${key}/a`, { time }, { expiresAt: time });
+  await trivet.txn({ then: [{ op: 'put', key: `${key}/b`, json: { time }, expires_at: time }] });
+  for (const { remaining } of await trivet.getMany([`${key}/a`, `${key}/b`])) assert.ok(remaining > 3_000_000);
+  await trivet.enqueue(key, 1, { runAt: time });
+  await trivet.enqueue(key, 2, { delay: new Temporal.Duration() });
+  const { ready, delayed } = await trivet.request('GET', `/v1/queues/${key}`);
+  assert.deepEqual([ready, delayed], [1, 1]);
+  await trivet.createIndex(key, { prefix: `${key}/`, fields: [{ field: '/time', type: 'time' }] });
+  assert.equal((await trivet.queryPage(key, { equal: [time] })).items.length, 2);
+  await trivet.request('DELETE', `/v1/indexes/${key}`);
+  await assert.rejects(trivet.put(key, 1, { expiresAt: Temporal.Now.plainDateTimeISO() }), /Temporal.Instant/);
+});
+
+test('every duration may be a string or a Temporal.Duration, and an error names its option', async () => {
   const signal = AbortSignal.abort();
   const unchanged = (values) => ({ values });
   const calls = [
@@ -37,8 +59,8 @@ test('every duration may be a string, and an error names its option', async () =
     ['ttl', (ttl) => trivet.add(name, 1, { ttl })],
     ['ttl', (ttl) => trivet.touch(name, { ttl })],
     // The key exists, so these do not need their TTL.
-    ['ttl', (ttl) => trivet.update(name, () => 1, { ttl })],
-    ['ttl', (ttl) => trivet.updateMany([name], () => [1], { ttl })],
+    ['ttlIfNew', (ttlIfNew) => trivet.update(name, () => 1, { ttlIfNew })],
+    ['ttlIfNew', (ttlIfNew) => trivet.updateMany([name], () => [1], { ttlIfNew })],
     ['ttl', (ttl) => trivet.updateOnce({ prefix: `${name}/`, key: 'a', ttl }, [name], unchanged)],
     ['ttl', (ttl) => trivet.txn({ then: [{ op: 'touch', key: name, ttl }] })],
     ['delay', (delay) => trivet.enqueue(name, 1, { delay })],
@@ -53,6 +75,7 @@ test('every duration may be a string, and an error names its option', async () =
   const index = { prefix: `${name}-indexed/`, fields: [{ field: '/a', type: 'text' }] };
   for (const [option, call] of calls) {
     await call('15m');
+    await call(Temporal.Duration.from({ minutes: 15 }));
     await assert.rejects(call('15mm'), { name: 'TypeError', message: new RegExp(`^${option} must be .*'15mm'`) });
   }
   const { remaining } = await trivet.get(name);

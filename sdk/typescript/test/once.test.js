@@ -84,7 +84,7 @@ describe('updateOnce', { timeout: 120_000 }, () => {
       [60 * minute, 60],
     ]) {
       const { once, record, key } = newRequest();
-      await trivet.updateOnce({ ...once, ttl }, [key], deposit, { ttl: 120 * minute });
+      await trivet.updateOnce({ ...once, ttl }, [key], deposit, { ttlIfNew: 120 * minute });
       const items = await trivet.getMany([record, key]);
       assert.deepEqual(
         items.map(({ remaining }) => Math.round(remaining / (10 * minute)) * 10),

@@ -54,11 +54,12 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
 
   test('loses no concurrent update of a missing key, and keeps its TTL', async () => {
     const key = randomUUID(), all = [0, 1, 2, 3, 4, 5];
-    await Promise.all(all.map((n) => trivet.update(key, (list = []) => [...list, n], { ttl: 600_000 })));
+    await Promise.all(all.map((n) => trivet.update(key, (list = []) => [...list, n], { ttlIfNew: 600_000 })));
     await assert.rejects(trivet.update(key, (list) => { list.pop(); }), /must return/);
     const { value, remaining } = await trivet.get(key);
     assert.deepEqual([value.sort(), remaining > 0], [all, true]);
-    assert.equal(await trivet.update(key, async (list) => (list ? trivet.delete(key) : 'new')), 'new');
+    await using rival = new Trivet();
+    assert.equal(await trivet.update(key, async (list) => (list ? rival.delete(key) : 'new')), 'new');
   });
 
   test('does not deadlock when two updates each contain the other', async () => {
@@ -276,6 +277,7 @@ test('a suspect excludes others for a limited time, unless its attempt is the la
     const stop = new AbortController(), jobs = [{ id: 'a', receipt: 'a', attempt, suspect: true }];
     let receives = 0, skips = 0;
     const api = {
+      closers: new Set(),
       async send(_, path, { body }) {
         if (body.skip_suspects) [skips, time] = [skips + 1, time + 31_000];
         if (path.endsWith('/receive') && ++receives > 5) stop.abort();

@@ -179,7 +179,9 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
     await trivet.put(edited, Buffer.from('{"a":0.10000000000000000001,"b":12345678901234567890}'), { ttl: day });
     await trivet.put(same, Buffer.from('[1.0, 2]'));
     await trivet.put(binary, Buffer.of(255));
-    await trivet.updateMany(keys, ([a, b, c]) => [Object.assign(a, { n: 1 }), b, c.fill(254), null], { ttl: 3 * day });
+    await trivet.updateMany(keys, ([a, b, c]) => [Object.assign(a, { n: 1 }), b, c.fill(254), null], {
+      ttlIfNew: 3 * day,
+    });
     assert.equal(String(await trivet.getBytes(edited)), '{"a":0.10000000000000000001,"b":12345678901234567890,"n":1}');
     const items = await trivet.getMany(keys);
     assert.deepEqual(
@@ -199,9 +201,10 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
 
   test('runs again if a key that it only read has changed', async () => {
     const [read, written] = [randomUUID(), randomUUID()];
+    await using rival = new Trivet({ timeout: 60_000 });
     await trivet.put(read, 1);
     assert.deepEqual(
-      await trivet.updateMany([read, written], async ([n]) => [n, n === 1 ? await trivet.add(read) : n]),
+      await trivet.updateMany([read, written], async ([n]) => [n, n === 1 ? await rival.add(read) : n]),
       [2, 2],
     );
   });

@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
+import { conflictPause, Yields } from '../src/fairness.js';
 import { Trivet } from '../src/index.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
-after(() => trivet.close());
+const rival = new Trivet({ timeout: 60_000 });
+after(() => Promise.all([trivet.close(), rival.close()]));
 const valuesOf = async (keys) => (await trivet.getMany(keys)).map((item) => item?.value);
 const newKeys = (prefix = randomUUID()) => [`${prefix}/`, ...['a', 'b', 'c'].map((name) => `${prefix}/${name}`)];
 
@@ -57,7 +59,7 @@ test('a call that fails prevents the commit, even if the function catches its er
           .get(b)
           .then(() => tx.put(b, 1))
           .catch(() => {}),
-      /await each/,
+      /await each of its/,
     ],
   ]) {
     const body = async (tx) => {
@@ -67,6 +69,84 @@ test('a call that fails prevents the commit, even if the function catches its er
     await assert.rejects(trivet.transaction(body), expected);
   }
   assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
+});
+
+test('a read that is not awaited prevents the commit, even if it has finished', async () => {
+  const [prefix, a, b] = newKeys();
+  const exists = async (tx) => Boolean(await tx.get(b));
+  for (const mistake of [
+    (tx) => void tx.get(b),
+    (tx) => void tx.getMany([b]),
+    (tx) => void tx.list(`${prefix}b`).next(),
+    (tx) => void exists(tx),
+    async (tx) => {
+      tx.get(b);
+      await tx.get(b);
+      await trivet.get(b);
+    },
+  ]) {
+    const body = async (tx) => {
+      await mistake(tx);
+      tx.put(a, 1);
+    };
+    await assert.rejects(trivet.transaction(body), /not awaited/);
+  }
+  await assert.rejects(
+    trivet.update(a, (_, tx) => (tx.get(a) ? 1 : 2)),
+    /not awaited/,
+  );
+  assert.equal(await trivet.get(a), undefined);
+});
+
+test('a read may be awaited in any way, even if it has not finished', async () => {
+  const [, a, b, c] = newKeys();
+  const ways = [
+    (tx) => tx.get(b),
+    (tx) => Promise.all([tx.get(b), tx.getMany([c])]),
+    (tx) => Promise.allSettled([b, c].map(async (key) => await tx.get(key))),
+    (tx) =>
+      tx
+        .get(b)
+        .then(() => tx.get(b))
+        .finally(() => {}),
+    (tx) => Promise.race([tx.get(b), new Promise(setImmediate)]),
+    async (tx) => {
+      const early = tx.get(b);
+      await tx.get(c);
+      await early;
+    },
+  ];
+  for (const way of ways) await trivet.transaction((tx) => (tx.add(a), way(tx)));
+  assert.deepEqual(await valuesOf([a]), [ways.length]);
+});
+
+test('a signal ends a transaction whose function hangs', async () => {
+  const stop = new AbortController();
+  const hang = () => new Promise(() => setImmediate(() => stop.abort()));
+  await assert.rejects(trivet.transaction(hang, { signal: stop.signal }), { code: 'aborted' });
+});
+
+test('no commit starts just before the deadline', async (t) => {
+  const clock = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, 'now', () => clock() + skipped);
+  const [, a] = newKeys();
+  const slow = (tx) => (tx.put(a, 1), (skipped = 999_950));
+  await assert.rejects(trivet.transaction(slow, { timeout: 1_000_000 }), { code: 'timeout', outcome: 'not_applied' });
+});
+
+test('an update that has lost pauses for at most four rounds, and one that has won yields', async (t) => {
+  assert.deepEqual(
+    [1, 5, 1000].map((conflicts) => conflictPause(8, conflicts)),
+    [2, 32, 32],
+  );
+  const committed = t.mock.method(Yields.prototype, 'committed');
+  const [, a] = newKeys();
+  await trivet.update(a, async (n) => (n === undefined && (await rival.put(a, 1)), 2));
+  const yields = committed.mock.calls[0].this;
+  t.mock.method(performance, 'now', () => 0);
+  assert.ok(yields.before([a]) > 0);
+  assert.equal(yields.before([`${a}/other`]), 0);
 });
 
 test('an update deletes its key, or leaves it missing', async () => {
@@ -86,7 +166,7 @@ test('a transaction does not race the holder of a turn who has made the same rea
     let late;
     await trivet.transaction(async (tx) => {
       await read(tx, key);
-      if (runs.push('holder') === 1) await trivet.put(key, 0);
+      if (runs.push('holder') === 1) await rival.put(key, 0);
       else {
         late ??= trivet.transaction(async (own) => (await read(own, key), runs.push('late'), own.put(key, 2)));
         for (const other of [1, 2]) await trivet.transaction((own) => read(own, `${key}/${other}`));
@@ -124,7 +204,7 @@ test("two updates that conflict at each other's keys do not wait for each other"
       await tx.get(other);
       if (++reads === 2) bothHaveRead.resolve();
       await bothHaveRead.promise;
-      if (++runs === 1) await trivet.put(other, 0);
+      if (++runs === 1) await rival.put(other, 0);
       return 1;
     };
     return trivet.update(key, change, { signal: AbortSignal.timeout(20_000) });
@@ -139,7 +219,7 @@ test('a slow attempt is repeated after a conflict if the time left suffices for 
   await using client = new Trivet({ timeout: 1_000_000 });
   const update = (key, duration) =>
     client.update(key, async (n) => {
-      if (n === undefined) await client.put(key, 1);
+      if (n === undefined) await rival.put(key, 1);
       skipped += duration;
       return (n ?? 0) + 1;
     });

@@ -17,11 +17,12 @@ async function pausing(prefix) {
 test('a TTL pauses only on request, and keeps its kind', async () => {
   const prefix = `${randomUUID()}/`;
   const options = { ttl: '1h', ttlPauses: true };
+  const ifNew = { ttlIfNew: '1h', ttlPauses: true };
   await trivet.put(`${prefix}real`, 1, { ttl: '1h' });
   await Promise.all(['a', 'b'].map((name) => trivet.put(prefix + name, 1, options)));
   await trivet.txn({ then: [{ op: 'put', key: `${prefix}c`, json: 1, ttl: '1h', ttl_pauses: true }] });
-  await trivet.update(`${prefix}d`, () => 1, options);
-  await trivet.updateMany([`${prefix}e`, `${prefix}real`], () => [2, 2], options);
+  await trivet.update(`${prefix}d`, () => 1, ifNew);
+  await trivet.updateMany([`${prefix}e`, `${prefix}real`], () => [2, 2], ifNew);
   await trivet.updateOnce({ prefix, key: 'record' }, [`${prefix}a`], () => ({ values: [2] }));
   await trivet.touch(`${prefix}b`, { ttl: '2h' });
   assert.deepEqual(await pausing(prefix), ['a', 'b', 'c', 'd', 'e', 'record']);

@@ -25,6 +25,9 @@ export async function usage(trivet: Trivet): Promise<number> {
   await trivet.txn({ then: [{ op: 'put', key: 'n', json: first, ttl: 60_000 }] });
   await trivet.put('n', 1, { ttl: '1h30m', timeout: '1.5s' });
   await trivet.put('n', 1, { ttl: `${total}d`, timeout: '500ms' });
+  await trivet.update('n', () => 1, { ttlIfNew: '1h' });
+  // @ts-expect-error An existing key keeps its TTL.
+  await trivet.update('n', () => 1, { ttl: '1h' });
   // @ts-expect-error A duration needs a unit.
   await trivet.put('n', 1, { ttl: '15' });
   // @ts-expect-error There is no such unit.
