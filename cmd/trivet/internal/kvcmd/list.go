@@ -106,14 +106,11 @@ for a reader that may pause for longer than the history is retained.`,
 		defer end()
 
 		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10)
-		paged := cmd.Flags().Changed("after")
-		var n uint64
-		if !paged { // also before a stream, because the client explains connection failures and missing revisions better
-			if n, err = c.Count(ctx, keys, counting...); err != nil {
+		if count {
+			n, err := c.Count(ctx, keys, counting...)
+			if err != nil {
 				return err
 			}
-		}
-		if count {
 			if f.JSON {
 				fmt.Fprintf(out, "{\"count\":%d}\n", n)
 			} else {
@@ -133,9 +130,15 @@ for a reader that may pause for longer than the history is retained.`,
 			}
 			return connect.PrintListed(out, item, f.JSON)
 		}
-		if paged {
+		if cmd.Flags().Changed("after") {
 			err = each(c.List(ctx, keys, listing...), show)
 		} else {
+			// Ask the client first, because it explains connection failures and missing revisions better than a stream.
+			for _, err := range c.List(ctx, keys, append(listing, client.Limit(1), client.KeysOnly())...) {
+				if err != nil {
+					return err
+				}
+			}
 			s := connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, At: revision, Query: read.Query(cmd)}
 			s.Query.Set("prefix", prefix)
 			s.Query.Set("keys_only", strconv.FormatBool(keysOnly))
