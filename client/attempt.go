@@ -42,6 +42,8 @@ type request struct {
 	// local marks a read that needs no confirmation from the leader. probe sends the request over the
 	// connection that is reserved for health checks.
 	local, probe bool
+	// anyCluster sends the request even to a node that is not admitted (binding.go).
+	anyCluster bool
 	// fullTimeout disables the adaptive timeout, which is derived from recent latencies. A stream with
 	// fullTimeout also gets a connection of its own.
 	fullTimeout bool
@@ -220,6 +222,12 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 // send sends the request to one member, with a timeout parameter derived from left, and returns as soon as the
 // response headers arrive. The body can be read until ctx ends.
 func (c *Client) send(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
+	if e := r.refuseOversized(); e != nil {
+		return nil, e
+	}
+	if e := c.admit(ctx, n, r); e != nil {
+		return nil, e
+	}
 	watched, traced, transport := r.tracker, ctx, c.transport
 	if watched == nil {
 		watched = new(h1.SendTracker)

@@ -25,6 +25,9 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 // take the request, nothing is sent and done is false. The caller must interrupt x when its context ends, at
 // the latest after the duration left.
 func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, left time.Duration) (_ *Error, done bool) {
+	if !c.admitted(n) || len(r.body) > maxBodyBytes {
+		return nil, false
+	}
 	if wait := limit + r.grace; wait < left {
 		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })
 		defer x.Watchdog.Stop()

@@ -128,7 +128,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		return Status{}, refusal(op, trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	var doc apijson.Status
-	r := &request{op: op, method: http.MethodGet, path: statusPath, decode: func(a *response) error {
+	r := &request{op: op, method: http.MethodGet, path: statusPath, anyCluster: true, decode: func(a *response) error {
 		doc = apijson.Status{}
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -143,6 +143,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		return Status{}, r.contextError(err, &attemptLog{})
 	}
 	defer end()
+	_, _ = c.findCluster(ctx) // this member must not bind the client before the endpoints can
 	e := c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	if e != nil && e.Retryable && (e.Code == codeHTTPSRequired || e.Code == codeUnauthenticated) {
 		// Retry once, because the failure switched the client to HTTPS or to a new token.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,8 +25,8 @@ type Config struct {
 	// several comma-separated URLs, like TRIVET_ENDPOINTS. The default is ports 7071, 7072 and 7073
 	// on http://127.0.0.1. An endpoint without a scheme uses plain HTTP until the member asks for HTTPS.
 	//
-	// All endpoints must belong to one cluster. The client binds to the first cluster that responds
-	// and rejects responses from any other with [ErrWrongCluster].
+	// The client tries the endpoints in order, for up to 700 ms each, and binds to the cluster of the first that
+	// responds. It then uses only that cluster or its successor, and reports any other as [ErrWrongCluster].
 	Endpoints []string
 	// Token is an optional API token. It is sent over plain HTTP only if TLS is nil, and only to endpoints that
 	// begin with http://. If all of them do, that includes the members that they list.
@@ -167,8 +168,9 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 var noLogger = slog.New(slog.DiscardHandler)
 
 // ParseEndpoint returns the normalized URL of an endpoint. It accepts a URL, HOST:PORT, or HOST for
-// port 7071, and ignores surrounding white space and a trailing /v1. The default scheme is http, so
-// pass the original text to [Open], which does not send a token over plain HTTP to an endpoint without a scheme.
+// port 7071, and ignores surrounding white space and a trailing /v1. It refuses a path that contains
+// a route, such as /v1/kv. The default scheme is http, so pass the original text to [Open], which does not send a
+// token over plain HTTP to an endpoint without a scheme.
 func ParseEndpoint(text string) (string, error) {
 	u, err := parseEndpoint(text)
 	if err != nil {
@@ -178,6 +180,10 @@ func ParseEndpoint(text string) (string, error) {
 }
 
 const defaultPort = "7071"
+
+// routeInPath matches a path that contains an API route. Requests append their own route to an endpoint, so a write
+// could go to another key. A proxy may serve the API under any other path.
+var routeInPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
 
 func parseEndpoint(text string) (*url.URL, error) {
 	text = strings.TrimSpace(text)
@@ -200,6 +206,8 @@ func parseEndpoint(text string) (*url.URL, error) {
 		return nil, errors.New("URL must not contain a user or password; use Token")
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
 		return nil, errors.New("URL must not contain a query or fragment")
+	case routeInPath.MatchString(u.Path):
+		return nil, fmt.Errorf("%s is a route of the API, which each request adds itself: end the URL before it", strings.TrimSuffix(routeInPath.FindString(u.Path), "/"))
 	}
 	if bare && u.Port() == "" {
 		u.Host = strings.TrimSuffix(u.Host, ":") + ":" + defaultPort

@@ -119,6 +119,11 @@ func (c *Client) adopt(n *node, doc *apijson.Cluster) bool {
 		return false
 	}
 	c.members.Replace(n, members)
+	for _, m := range members {
+		if m.URL != nil {
+			c.members.At(m.URL).Cluster.CompareAndSwap(nil, &doc.Cluster)
+		}
+	}
 	return true
 }
 

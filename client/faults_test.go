@@ -89,6 +89,10 @@ func (f *faulty) serve(nc net.Conn, respond func(method, target string) string) 
 			io.WriteString(nc, inBytes(agreeable(req)))
 			continue
 		}
+		if req.URL.Path == "/readyz" {
+			io.WriteString(nc, raw("200 OK", "Content-Length: 0", ""))
+			continue
+		}
 		method := methodOf(req)
 		f.mu.Lock()
 		f.seen = append(f.seen, method+" "+req.RequestURI)

@@ -91,6 +91,9 @@ func (c *Client) noteResponder(n *node, r *request, resp *http.Response) {
 // checkHealth probes a member and returns its state and ID. It uses a separate connection, because waiting
 // requests may occupy all regular ones.
 func (c *Client) checkHealth(n *node) (failover.State, string) {
+	if !c.binding.found.Load() {
+		return failover.Silent, "" // a response would bind the client out of order
+	}
 	if c.members.Unreachable() && !c.warnedUnreachable.Swap(true) {
 		c.cfg.Logger.Warn("trivet: the members' advertised addresses are unreachable; using Endpoints. Set DisableDiscovery if they lead to a proxy or load balancer",
 			"advertised", n.URL)
@@ -104,7 +107,7 @@ func (c *Client) checkHealth(n *node) (failover.State, string) {
 func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Duration) (_ failover.State, member string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	r.method, r.path = http.MethodGet, readyPath
+	r.method, r.path, r.anyCluster = http.MethodGet, readyPath, true
 	resp, e := c.send(ctx, n, r, timeout)
 	if e != nil {
 		return failover.Silent, ""

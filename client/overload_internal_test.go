@@ -37,6 +37,7 @@ func openWithLatency(t *testing.T, n int, latency func(r *http.Request, calls in
 	}
 	c, err := Open(t.Context(), cfg)
 	require.NoError(t, err)
+	c.admitEndpoints() // the Transport knows no probes
 	t.Cleanup(func() { c.Close() })
 	return c
 }

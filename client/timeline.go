@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// A client is bound to the cluster of the first member that responds, and rejects responses from
+// A client is bound to the cluster of the first endpoint that responds (binding.go), and rejects responses from
 // any other cluster, except from a successor: one that was recovered or restored from the client's
 // own, or later from a common ancestor. Members list their cluster's ancestors in the
 // Trivet-Recovered-From header.
@@ -66,6 +66,9 @@ func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline
 	tl := c.timeline()
 	told := resp.Header.Get("Trivet-Cluster")
 	ancestors := resp.Header.Get("Trivet-Recovered-From")
+	if last := n.Cluster.Load(); told != "" && (last == nil || *last != told) {
+		n.Cluster.Store(new(told))
+	}
 	if told == "" || tl.accepts(told) {
 		tl.noteAncestors(ancestors)
 		return tl, nil

@@ -22,6 +22,9 @@ type Node struct {
 	// HTTP/2; package client defines its values.
 	InFlight atomic.Int32
 	HTTP2    atomic.Int64
+	// Cluster is the ID of the cluster that was last known at the address. It is nil until there is a sign of
+	// one, and empty if the node is used without an ID. Only package client uses it.
+	Cluster atomic.Pointer[string]
 
 	// The rest is guarded by Set.mu.
 	member  string // ID of the member that responded last
@@ -55,6 +58,13 @@ func NewSet(endpoints []*url.URL, prober Prober) *Set {
 		s.endpoints = append(s.endpoints, s.add(u))
 	}
 	return s
+}
+
+// Endpoints returns the nodes of the endpoints, in their configured order.
+func (s *Set) Endpoints() []*Node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.endpoints)
 }
 
 // At returns the node of a URL, which need not be in the set.
