@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -34,7 +33,7 @@ type Flags struct {
 	JSON      bool
 	// Logger receives the client's log. If it is nil, the log is discarded.
 	Logger *slog.Logger
-	// schemeless has the URLs of the endpoints that were given without a scheme, if there is a token.
+	// schemeless has the URLs of the endpoints that were given without a scheme.
 	schemeless []string
 }
 
@@ -86,13 +85,18 @@ func (f *Flags) Check() error {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
 	for i, text := range f.Endpoints {
-		if text = strings.TrimSpace(text); text == "" || strings.Contains(text, "://") {
+		if strings.TrimSpace(text) == "" {
 			continue
 		}
-		if f.TLS != nil { // a CA or client certificate implies HTTPS
-			f.Endpoints[i] = "https://" + withPort(text)
-		} else if endpoint, err := client.ParseEndpoint(text); err == nil && f.Token != "" { // URLs reports the error
-			f.schemeless = append(f.schemeless, endpoint)
+		urls, err := ParseEndpoints("--endpoints", []string{text})
+		switch {
+		case err != nil:
+			return cli.WithStatus(cli.ExitUsage, err)
+		case strings.Contains(text, "://"):
+		case f.TLS != nil: // a CA or client certificate implies HTTPS
+			f.Endpoints[i] = "https://" + strings.TrimPrefix(urls[0], "http://")
+		default: // also without a token, because a child may have its own
+			f.schemeless = append(f.schemeless, urls[0])
 		}
 	}
 	f.policy = tlsconn.NewTokenPolicy(f.ClientEndpoints(), f.TLS)
@@ -109,14 +113,6 @@ func (f *Flags) ClientEndpoints() []string {
 		}
 	}
 	return endpoints
-}
-
-// withPort appends the default API port to a host that has none.
-func withPort(host string) string {
-	if _, _, err := net.SplitHostPort(host); err == nil {
-		return host
-	}
-	return net.JoinHostPort(strings.Trim(host, "[]"), APIPort)
 }
 
 // APIPort is the default port of the HTTP API.

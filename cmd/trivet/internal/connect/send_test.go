@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
@@ -50,6 +51,28 @@ func TestSendPrefersAHealthyMemberToAHungOne(t *testing.T) {
 		_, err = flagsFor(t, endpoints...).Send(client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/n2", Idempotent: true})
 		require.ErrorContains(t, err, "member_conflict")
 		require.NotErrorIs(t, err, client.ErrUnknown, "%v; healthy: %s", endpoints, healthy)
+	}
+}
+
+func TestAChildGetsAnEndpointWithoutASchemeEvenIfThereIsNoToken(t *testing.T) {
+	f := flagsFor(t, "127.0.0.1:1")
+	_, _, end, err := f.Open(f.Cmd, false)
+	require.NoError(t, err)
+	defer end()
+	require.Equal(t, []string{"127.0.0.1:1"}, f.ClientEndpoints())
+}
+
+func TestAnEndpointMayHaveAPathPrefixButNoRoute(t *testing.T) {
+	for endpoint, want := range map[string]string{"a/proxy": "https://a:7071/proxy", "a/v1/kv": "", "https://a/v1/kv/app": ""} {
+		f := flagsFor(t, endpoint)
+		require.NoError(t, f.LoadCredentials())
+		f.TLS = new(tls.Config)
+		if err := f.Check(); want == "" {
+			require.ErrorContains(t, err, "/v1/kv is a route")
+		} else {
+			require.NoError(t, err)
+			require.Equal(t, []string{want}, f.Endpoints)
+		}
 	}
 }
 

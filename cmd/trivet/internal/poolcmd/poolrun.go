@@ -48,9 +48,10 @@ With --kill-hung, a CMD that has not responded for twice --hung is killed, and
 the exit status is 1. That does not happen before CMD has first been healthy,
 while it is drained, or while the cluster is unavailable.
 
-CMD receives TRIVET_POOL, TRIVET_POOL_INSTANCE (its ID) and TRIVET_ENDPOINTS in
-its environment. If this process is killed, so are CMD and the processes that it
-started, and the instance expires after the pool's TTL.
+CMD receives TRIVET_POOL and TRIVET_POOL_INSTANCE (its ID) in its environment,
+and TRIVET_ENDPOINTS unless the endpoints are the default ones. If this process
+is killed, so are CMD and the processes that it started, and the instance
+expires after the pool's TTL.
 
 If the pool does not exist, or another instance has the same ID or has replaced
 this one, CMD is terminated and the exit status is 1.`,
@@ -91,7 +92,10 @@ this one, CMD is terminated and the exit status is 1.`,
 		r.client, r.timeout, r.Why = c, f.Timeout, "pool "+r.pool
 		r.Cmd = &exec.Cmd{
 			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
-			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id, "TRIVET_ENDPOINTS="+strings.Join(f.ClientEndpoints(), ",")),
+			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id),
+		}
+		if !connect.UsesDefaultEndpoints(cmd) { // clients treat configured endpoints differently from their defaults
+			r.Cmd.Env = append(r.Cmd.Env, "TRIVET_ENDPOINTS="+strings.Join(f.ClientEndpoints(), ","))
 		}
 		r.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, err := r.run(ctx)
