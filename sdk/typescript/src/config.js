@@ -4,10 +4,13 @@ import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { milliseconds } from './duration.js';
 import { now } from './time.js';
+import { Timeline } from './timeline.js';
 import { refuseNearMiss } from './variables.js';
 
 const defaultEndpoints = 'http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073';
 const reloadEvery = 3000;
+/** Requests append their own route to an endpoint, so a write could go to another key. A proxy may use any other path. */
+const routeInPath = /\/v1\/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(?=\/|$)/;
 
 /** An internal option, which replaces `process.env`. */
 export const environment = Symbol('environment');
@@ -31,12 +34,16 @@ function parseEndpoint(text, secured) {
   const url = text.includes('://') ? text : `${secured ? 'https' : 'http'}://${text.replace(/^(\[.*?\]|[^:/]+)(?=\/|$)/, '$1:7071')}`;
   if (!/^https?:/i.test(url) || !URL.canParse(url)) throw new TypeError(`the endpoint ${text} is not an HTTP or HTTPS URL`);
   const parsed = new URL(url);
+  const [route] = routeInPath.exec(parsed.pathname) ?? [];
+  if (route) throw new TypeError(`the endpoint ${text}: ${route} is a route of the API, which each request adds itself: end the URL before it`);
   parsed.pathname = parsed.pathname.replace(/(\/v1)?\/*$/, '');
   return parsed;
 }
 
 /** The options, completed from the environment. */
 export class Config {
+  /** The cluster that the endpoints have led to. */
+  timeline = new Timeline();
   #token = '';
   #file = '';
   #loaded = now();

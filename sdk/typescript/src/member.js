@@ -8,6 +8,7 @@ import { Pool } from './pool.js';
 import { now } from './time.js';
 
 const empty = Buffer.alloc(0);
+const probePath = '/readyz';
 const probeEvery = 500;
 /** A starved member raises the patience with its own slow responses, which must not excuse it. */
 const longestProbe = 1000;
@@ -34,12 +35,14 @@ export class Member {
   dropped = -Infinity;
   /** Whether it has said that it is stopping, since its last probe. */
   stopping = false;
+  closed = false;
+  /** The ID of the cluster that last responded here. It is '' if the endpoint is used without one. @type {string | undefined} */
+  cluster;
   /** When the first two responses since its last one were due. Both are NaN once that has led to `dropped`. */
   #due = { first: Infinity, second: Infinity };
   #ready = true;
   #probed = -Infinity;
   #probing = false;
-  #closed = false;
   /** The plain connections from before a switch to HTTPS. @type {Pool | undefined} */
   #formerPool;
 
@@ -51,8 +54,22 @@ export class Member {
     this.url = url;
     this.config = config;
     this.balanced = config.endpoints.length === 1;
+    if (this.balanced) this.cluster = ''; // there is no choice, so no call waits for a probe
     this.base = url.pathname.replace(/\/$/, '');
     this.pool = new Pool(url, config.tls);
+  }
+
+  /** Whether it gets calls without a probe. A response from another cluster would come too late to keep a write out of it. */
+  get admitted() { return this.cluster === '' || this.cluster === this.config.timeline.id; }
+
+  /** Learns from a response which cluster is here. Returns an explanation if it is the wrong one. @param {http.IncomingMessage} response */
+  identify({ headers, statusCode = 0 }) {
+    const cluster = String(headers['trivet-cluster'] ?? ''), { timeline } = this.config;
+    if (cluster) this.cluster = cluster;
+    else if (statusCode < 500) this.cluster ??= ''; // a proxy may hide the header, or answer probes itself
+    if (!cluster || timeline.accepts(cluster, headers)) return undefined;
+    return `the member at ${this.url.host} belongs to cluster ${cluster}, which was not recovered or restored from this client's cluster ${timeline.id}: `
+      + 'check the endpoints, or open a new client to use that cluster';
   }
 
   get schemeless() { return this.config.schemeless.has(this.url); }
@@ -75,14 +92,14 @@ export class Member {
   }
 
   close() {
-    this.#closed = true;
+    this.closed = true;
     this.#formerPool?.close();
     this.pool.close();
   }
 
   /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
   probe(report) {
-    new Attempt(this, { method: 'GET', path: '/readyz', headers: {}, deadline: Infinity }, '', report).abandon();
+    new Attempt(this, { method: 'GET', path: probePath, headers: {}, deadline: Infinity }, '', report).abandon();
   }
 
   /**
@@ -91,7 +108,7 @@ export class Member {
    */
   roundTrip() {
     return new Promise((resolve) => {
-      if (this.#closed) return resolve(undefined);
+      if (this.closed) return resolve(undefined);
       const timer = setTimeout(resolve, longestProbe, undefined);
       timer.unref?.();
       this.probe(({ problem, began }) => {
@@ -168,7 +185,9 @@ export class Attempt {
   body = empty;
   done = false;
   #background = false;
+  /** Unset while its member is being probed for admission. @type {http.ClientRequest | undefined} */
   #request;
+  #canceled = false;
   #pool;
   #wait;
   #watched = false;
@@ -184,6 +203,26 @@ export class Attempt {
     this.member = member;
     this.token = token;
     this.#wait = call.wait ?? 0;
+    this.#pool = member.pool;
+    if (member.admitted || call.path === probePath) {
+      this.#send(call, report);
+      return;
+    }
+    // The promise lets the probe's connection become free first.
+    void new Promise((resolve) => member.probe(resolve)).then((/** @type {Attempt} */ { problem }) => {
+      if (member.admitted && !member.closed && !this.#canceled) return this.#send(call, report);
+      const unsent = { code: 'unavailable', detail: `${member.url.host} has not shown which cluster it belongs to`, ...problem };
+      [this.done, this.problem] = [true, { ...unsent, retryable: true, outcome: 'not_applied' }];
+      report(this);
+    }).catch((error) => {
+      [this.done, this.problem] = [true, { code: 'bad_request', detail: String(error), outcome: 'not_applied' }]; // Node has refused a header or the path
+      report(this);
+    });
+  }
+
+  /** @type {(call: Call, report: (attempt: Attempt) => void) => void} */
+  #send(call, report) {
+    const { member, token } = this;
     /** @type {Exchange | undefined} */
     let exchange;
     const finish = (/** @type {Problem | undefined} */ problem, /** @type {import('node:net').Socket | undefined} */ socket = undefined) => {
@@ -221,6 +260,12 @@ export class Attempt {
       const status = response.statusCode ?? 0, ok = (status < 300 || status === 304) && !isForeignPage(call, response);
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);
+      const foreign = member.identify(response);
+      if (foreign) {
+        // Another cluster knows none of this client's sessions. Behind a balancer, a new connection may reach the right one.
+        finish({ code: 'wrong_cluster', detail: foreign, retryable: true, outcome: 'trivet-session' in call.headers ? 'not_applied' : 'unknown' });
+        return void (member.balanced || call.stream ? socket.destroy() : response.resume());
+      }
       if (ok && call.stream) {
         socket.setTimeout(0);
         return finish(undefined);
@@ -250,14 +295,14 @@ export class Attempt {
   watch() {
     if (this.#watched || this.done) return;
     this.#watched = true;
-    this.#request.socket?.setTimeout(silence + this.#wait);
+    this.#request?.socket?.setTimeout(silence + this.#wait);
   }
 
   /** Lets it finish without keeping the process alive. Aborting it would cost a TLS handshake, which a busy process cannot afford. */
   abandon() {
     this.#background = true;
-    this.#request.socket?.unref();
-    if (!this.member.balanced) this.#pool.background.add(this.#request); // at a balancer, a call waits for each probe
+    this.#request?.socket?.unref();
+    if (this.#request && !this.member.balanced) this.#pool.background.add(this.#request); // at a balancer, a call waits for each probe
     this.watch();
     if (this.#wait) return; // it may yet deliver a lock or jobs, which must be released
     const { abandoned } = this.member, [oldest] = abandoned.add(this);
@@ -266,7 +311,8 @@ export class Attempt {
 
   cancel() {
     this.member.abandoned.delete(this);
-    this.#pool.cancel(this.#request);
+    this.#canceled = true;
+    if (this.#request) this.#pool.cancel(this.#request);
   }
 }
 

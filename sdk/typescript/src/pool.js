@@ -1,4 +1,5 @@
 /** @import { Socket } from 'node:net' */
+import dns from 'node:dns';
 import http from 'node:http';
 import https from 'node:https';
 import net from 'node:net';
@@ -35,6 +36,10 @@ export class Pool {
   /** When each pending handshake began. @type {Map<Socket, number>} */
   #handshakes = new Map();
   #handshakeTime = 0;
+  /** Selects the address that a new connection tries first. */
+  #turn = 0;
+  /** The place of the address that the resolver first preferred. @type {number | undefined} */
+  #offset;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
   /** @type {NodeJS.Timeout | undefined} */
@@ -78,11 +83,29 @@ export class Pool {
     }
   }
 
+  /**
+   * Starts each connection at another of the host's addresses. Node moves on only if a TCP handshake fails, and the kernel
+   * of a hung member still completes it.
+   * @type {net.LookupFunction}
+   */
+  #lookup = (host, options, done) => {
+    const turn = this.#turn++;
+    dns.lookup(host, { ...options, all: true }, (error, found) => {
+      const [preferred] = error ? [] : found;
+      if (!preferred) return done(error, []);
+      // A resolver may rotate the addresses too, which must not cancel this out. Node tries the other family by itself.
+      const sorted = found.filter(({ family }) => family === preferred.family).sort((a, b) => a.address.localeCompare(b.address));
+      const first = sorted[((this.#offset ??= sorted.indexOf(preferred)) + turn) % sorted.length] ?? preferred;
+      if (options.all) done(null, [first, ...found.filter((each) => each !== first)]);
+      else done(null, first.address, first.family);
+    });
+  };
+
   /** @param {http.ClientRequest} request */
   #connect(request) {
-    const { host, port, secureContext } = this, began = now();
+    const { host, port, secureContext } = this, lookup = this.#lookup, began = now();
     /** @type {Socket} */
-    const socket = this.secure ? tls.connect({ host, port, secureContext, servername: net.isIP(host) ? undefined : host, session: this.#tlsSession }) : net.connect(port, host);
+    const socket = this.secure ? tls.connect({ host, port, lookup, secureContext, servername: net.isIP(host) ? undefined : host, session: this.#tlsSession }) : net.connect({ host, port, lookup });
     this.#all.add(socket);
     this.#handshakes.set(socket, began);
     /** @type {NodeJS.Timeout | undefined} */

@@ -4,6 +4,7 @@
  * @typedef {object} Session Times are by the wall clock, which also runs while a machine is suspended.
  * @property {number} id
  * @property {string} token
+ * @property {string} cluster
  * @property {number} opened
  * @property {number} used
  * @property {number} usedMonotonic The same moment, for a wall clock that is set back or frozen.
@@ -111,12 +112,12 @@ export class Sessions {
     session.ending.unref?.(); // a browser-like test environment has numbers for timers
   }
 
-  /** Returns an idle session that is far from its expiry, and belongs to the current token. */
+  /** Returns an idle session that is far from its expiry, and belongs to the current token and cluster. */
   #take() {
-    const token = this.#transport.config.token();
+    const { config } = this.#transport, token = config.token();
     for (let session; (session = this.#idle.pop());) {
       const idle = Math.max(Date.now() - session.used, now() - session.usedMonotonic);
-      if (session.token !== token || idle >= ttl / 2 || session.step >= lastStep) continue;
+      if (session.token !== token || session.cluster !== config.timeline.id || idle >= ttl / 2 || session.step >= lastStep) continue;
       clearTimeout(session.ending);
       return session;
     }
@@ -136,7 +137,7 @@ export class Sessions {
       .catch((error) => { if (!hasCode(error, 'overloaded') || !error.problem.retryable) throw error; });
     if (!opened) return undefined;
     const { session: id } = /** @type {{session: number}} */ (parse(opened.body.toString()));
-    return { id, token, opened: Date.now(), used: Date.now(), usedMonotonic: now(), step: 0 };
+    return { id, token, cluster: this.#transport.config.timeline.id, opened: Date.now(), used: Date.now(), usedMonotonic: now(), step: 0 };
   }
 
   /** A session that cannot be closed expires. @type {(session: Session, timeout: number) => Promise<void>} */

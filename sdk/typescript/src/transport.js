@@ -2,6 +2,7 @@
 /** @import { Problem } from './types.js' */
 import { TrivetError } from './errors.js';
 import { Attempt, Member } from './member.js';
+import { Search } from './search.js';
 import { shuffled, Survey } from './survey.js';
 import { Bell, now, tick } from './time.js';
 
@@ -41,6 +42,8 @@ const maxUnready = 3;
 /** Bounds the memory of a call that outlasts a long outage. */
 const maxRemembered = 16;
 const checkEvery = 250;
+/** The largest body that a member accepts, apart from a snapshot. It closes the connection without reading a larger one. */
+const maxBodyBytes = 16 * 2 ** 20;
 /** The members' default timeout. */
 export const longestCommit = 5000;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
@@ -69,11 +72,20 @@ function requestedRetry({ response }, deadline) {
   return now() + Math.min(Number(seconds) * 1000 * (1 + Math.random() / 2), (deadline - now()) / 2);
 }
 
+/** Throws if every member would refuse the body. Sending it could leave the outcome unknown. @param {Call} call */
+function refuseOversized({ body = '', path }) {
+  const bytes = Buffer.byteLength(body);
+  if (bytes <= maxBodyBytes || path.startsWith('/v1/snapshot')) return;
+  throw new TrivetError({ code: 'too_large', status: 413, detail: `the request has ${bytes} bytes, and the limit is ${maxBodyBytes}`, limit: maxBodyBytes, outcome: 'not_applied' });
+}
+
 /** Sends calls to one near member, and moves to another when that fails, stalls or is not ready. */
 export class Transport {
   closed = false;
   #members;
   #survey;
+  /** Unset once the client has found its cluster. @type {Search | undefined} */
+  #search;
   #latency = 0;
   #rivaled = -Infinity;
   /** The member behind a balancer that last failed a call which another then served. @type {{node: unknown, time: number} | undefined} */
@@ -88,7 +100,9 @@ export class Transport {
     this.config = config;
     /** A single endpoint may be a load balancer, where another connection reaches another member. */
     this.balanced = config.endpoints.length === 1;
-    this.#members = (config.ordered ? config.endpoints : shuffled(config.endpoints)).map((url) => new Member(url, config));
+    const listed = config.endpoints.map((url) => new Member(url, config));
+    this.#members = config.ordered ? listed : shuffled(listed);
+    if (!this.balanced) this.#search = new Search(listed);
     this.#survey = new Survey(this.#members);
   }
 
@@ -130,12 +144,16 @@ export class Transport {
    * @returns {Promise<Attempt>}
    */
   async send(call) {
+    refuseOversized(call);
+    if (this.#search) await this.#findCluster(this.#search, call);
     const { wait = 0, deadline, signal, commitTimeout: usualCommit } = call, bell = new Bell();
     /** @type {Attempt[]} */
     const attempts = [];
     /** @type {Set<Attempt>} */
     const open = new Set();
-    let last, failures = 0, notBefore = 0, doubt = call.doubt ?? false, over = false;
+    /** @type {Problem | undefined} */
+    let last;
+    let failures = 0, notBefore = 0, doubt = call.doubt ?? false, over = false;
     let nextProbe = 0, unready = 0, answered = false;
     const report = (/** @type {Attempt} */ attempt) => (over ? attempt.problem || call.unused?.(attempt) : bell.ring());
     const error = (/** @type {Problem} */ problem) => {
@@ -156,7 +174,7 @@ export class Transport {
           if (problem && this.#retries(call, attempt, problem, doubt || open.size > 0)) {
             call.commitTimeout &&= problem.code === 'timeout' && now() - attempt.began >= call.commitTimeout ? Math.min(2 * call.commitTimeout, longestCommit) : usualCommit;
             const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
-            [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
+            [last, notBefore] = [last?.code === 'wrong_cluster' ? last : problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
             if (failures % this.#members.length === 0) notBefore = Math.max(notBefore, requestedRetry(attempt, deadline));
             continue;
           }
@@ -196,6 +214,27 @@ export class Transport {
         else attempt.abandon();
       }
     }
+  }
+
+  /** Waits until an endpoint has responded, unless the call ends first. @type {(search: Search, call: Call) => Promise<void>} */
+  async #findCluster(search, call) {
+    const { deadline, signal } = call, bell = new Bell();
+    let notBefore = 0, rounds = 0;
+    while (!search.found && !this.closed && !signal?.aborted && now() < deadline) {
+      if (now() >= notBefore) {
+        notBefore = Infinity;
+        void search.run().then(() => {
+          notBefore = now() + Math.min(25 * 2 ** ++rounds, 500) * (0.5 + Math.random());
+          bell.ring();
+        });
+      }
+      await bell.wait(Math.min(tick, Math.min(deadline, notBefore) - now()));
+    }
+    call.failedAttempts = (call.failedAttempts ?? 0) + search.passed.size;
+    if (!search.found && !this.closed && !signal?.aborted) throw new TrivetError(timedOut(search.problem));
+    if (!search.found || !this.#search) return;
+    this.#search = undefined;
+    this.#current = this.#members.find((member) => !search.passed.has(member)) ?? this.#current;
   }
 
   /** Learns from the attempt that ended a call. @type {(winner: Attempt, attempts: Attempt[], wait: number) => void} */

@@ -347,7 +347,7 @@ test('an idle session is replaced if either clock has advanced', async (t) => {
   t.mock.method(Date, 'now', () => time.wall);
   t.mock.method(performance, 'now', () => time.monotonic);
   let opened = 0;
-  const sessions = new Sessions({ config: { token: () => '' }, send: async ({ path }) => ({ body: `{"session":${opened += path === '/v1/sessions'}}` }) });
+  const sessions = new Sessions({ config: new Config({ token: '' }), send: async ({ path }) => ({ body: `{"session":${opened += path === '/v1/sessions'}}` }) });
   for (const [clock, ms, expected] of [['wall', 0, 1], ['wall', 1000, 1], ['wall', 120_000, 2], ['monotonic', 120_000, 3]]) {
     time[clock] += ms;
     await sessions.write({ method: 'PUT', path: '/v1/kv/k', headers: {} });
@@ -367,9 +367,10 @@ test('writes share the open sessions when the cluster has no room for more', asy
 });
 
 test('a waiter does not continue a part that only hung members have received', async (t) => {
-  const keys = new Set(), stop = new AbortController();
+  const keys = new Set(), unprobed = new Set(['/a/readyz', '/b/readyz']), stop = new AbortController();
   let attempts = 0;
-  const server = createServer(({ headers }) => {
+  const server = createServer(({ headers }, response) => {
+    if (unprobed.delete(response.req.url)) return void response.end(); // each hangs once it has been admitted
     if (!headers['idempotency-key'] || stop.signal.aborted) return;
     keys.add(headers['idempotency-key']);
     if (++attempts === 2) stop.abort();

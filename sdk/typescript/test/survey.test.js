@@ -164,6 +164,6 @@ test('a client without endpoints stays at the first default port', async (t) => 
   await using trivet = new Trivet({ [environment]: {} });
   const survey = t.mock.method(Survey.prototype, 'runIfDue');
   await trivet.getBytes('key');
-  assert.deepEqual(new Set(connect.mock.calls.map((call) => call.arguments[0])), new Set([7071]));
+  assert.deepEqual(new Set(connect.mock.calls.map((call) => call.arguments[0].port)), new Set([7071]));
   assert.equal(survey.mock.callCount(), 0);
 });
