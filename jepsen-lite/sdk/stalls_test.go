@@ -34,22 +34,28 @@ func TestRareCallsWithAShortTimeout(t *testing.T) {
 	w := newWorld(t, false)
 	_, err := w.admin.Put(w.ctx, "later", nil)
 	require.NoError(t, err)
-	silent, repeated := map[string]*proxy{}, map[string]*atomic.Bool{}
+	silent, repeated := map[string]*atomic.Bool{}, map[string]*atomic.Bool{}
 	for _, language := range []Language{TypeScript, Python} {
-		name, seen := string(language), new(atomic.Bool)
-		repeated[name], silent[name] = seen, w.intercept(func(r *http.Request) {
-			if path.Base(r.URL.Path) == "later" {
-				seen.Store(true)
-			} else {
+		name, hung, seen := string(language), new(atomic.Bool), new(atomic.Bool)
+		silent[name], repeated[name] = hung, seen
+		member := w.intercept(func(r *http.Request) {
+			switch key := path.Base(r.URL.Path); {
+			case key == "later":
+				seen.Store(hung.Load())
+			case key == "first" || hung.Load():
+				hung.Store(true)
 				<-r.Context().Done()
 			}
 		})
 		// The silent member is also the last choice of a later call that stalls.
-		w.startIdle(language, append([]string{silent[name].url}, w.endpoints(w.leader)...))
+		w.startIdle(language, append([]string{member.url}, w.endpoints(w.leader)...))
 	}
 	w.each(func(s *subject) error {
+		if err := s.Get(w.ctx, "later"); err != nil { // finds the cluster
+			return err
+		}
 		// On a loaded machine, the time can be over before the first attempt.
-		for silent[s.name].accepted.Load() == 0 && w.ctx.Err() == nil {
+		for !silent[s.name].Load() && w.ctx.Err() == nil {
 			_, _ = s.Do(w.ctx, Command{Op: "get", Key: "first", TimeoutMS: 100})
 			time.Sleep(2500 * time.Millisecond) // the results of probes expire
 		}

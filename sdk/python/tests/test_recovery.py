@@ -128,8 +128,13 @@ for file in files:
         with socket.create_server(("127.0.0.1", 0)) as silent:
             endpoints = [f"https://127.0.0.1:{silent.getsockname()[1]}", os.environ["TRIVET_ENDPOINTS"]]
             with Client(endpoints) as client:
+                router = client._api.process.transport.router
+                while router.search:  # the calls use up its head start together
+                    with contextlib.suppress(TrivetError):
+                        client.get(self.name, timeout=0.15)
+                router._current = router.endpoints[0]
                 self.assertRaisesRegex(TrivetError, "unavailable", client.get, self.name, timeout=0.15)
-                self.assertEqual(client._api.process.transport.router._current.url, endpoints[1])
+                self.assertEqual(router._current.url, endpoints[1])
 
     def test_idle_clients_give_up_large_results_and_spare_connections_after_their_loop_has_ended(self) -> None:
         async def burst() -> None:

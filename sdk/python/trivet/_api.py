@@ -205,7 +205,7 @@ class Api:
     async def _transmit(self, process: Process, in_session: bool, call: Call, deadline: float) -> Response:
         if not in_session:
             return (await process.transport.send(call, deadline))[0]
-        session = process.sessions.take(self.config.token()) or await self._open(process, call, deadline)
+        session = process.sessions.take(self.config) or await self._open(process, call, deadline)
         sent, keep, retained = (monotonic(), time.time()), True, session.retained_bytes
         try:
             session.retained_bytes = MAX_RETAINED_BYTES + 1  # until the result is known
@@ -240,10 +240,10 @@ class Api:
 
         headers = {"content-type": "application/json"}
         call = Call("POST", "/v1/sessions", headers, body, urgent=write.urgent, lasting=write.lasting, stop=stop, tick=write.tick)
-        while not (session := process.sessions.take(self.config.token())):
+        while not (session := process.sessions.take(self.config)):
             try:
                 response, attempt = await process.transport.send(call, deadline)
-                return Session(self.decode(response.content)["session"], attempt.token)
+                return Session(self.decode(response.content)["session"], attempt.token, self.config.timeline.id)
             except TrivetError as error:
                 if error.code != "aborted" or process.transport.interruption(write):
                     raise
@@ -269,7 +269,7 @@ class Api:
                     break
                 await self.runtime.sleep(TICK / 10)
             deadline = monotonic() + 0.5
-            while session := process.sessions.take(self.config.token()):
+            while session := process.sessions.take(self.config):
                 await session.end(process.transport, deadline)
         finally:
             process.transport.close()

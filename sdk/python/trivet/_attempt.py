@@ -59,10 +59,15 @@ class Call:
 PROBE = Call("GET", "/readyz")
 
 
+class _WrongClusterError(Exception):
+    """A member of another cluster has responded."""
+
+
 class Attempt:
     """Its owner waits for `interest` and calls `advance` until there is a `result`, and then calls `close`.
 
     With `check`, the request is sent only after the member behind the connection has answered a probe: as ready, if it `needs_ready`.
+    An endpoint that is not admitted is probed in any case.
     """
 
     interest: Interest | None = None
@@ -89,6 +94,11 @@ class Attempt:
         connection = self.connection  # another thread may close an abandoned attempt
         return monotonic() - (connection.active if connection else self.began)
 
+    @property
+    def uploading(self) -> bool:
+        """Whether its connection has not yet taken the whole request. If it is closed now, it cannot be applied."""
+        return bool(self.interest and self.interest[1])
+
     def advance(self) -> None:
         try:
             self.interest = next(self._steps, None)
@@ -97,6 +107,9 @@ class Attempt:
         except OSError as error:
             outcome = "unknown" if self.sent < math.inf else "not_applied"
             self.result = {"code": "unavailable", "detail": f"{self.endpoint.url}: {error!r}", "retryable": True, "outcome": outcome}
+        except _WrongClusterError as error:  # another cluster knows none of this client's sessions
+            outcome = "unknown" if self.sent < math.inf and "trivet-session" not in self.call.headers else "not_applied"
+            self.result = {"code": "wrong_cluster", "detail": str(error), "retryable": True, "outcome": outcome}
 
     def close(self, preferred: bool = True) -> None:
         """Returns the connection to its pool if it is between requests."""
@@ -109,10 +122,12 @@ class Attempt:
 
     def _run(self) -> Steps:
         connection = self.connection or (yield from self._connect())
-        if self.check:
+        if self.check or not (self.endpoint.admitted or self.call is PROBE):
             response = yield from self._exchange(connection, PROBE, b"")
-            if response.status == 503 and self._needs_ready:
+            if self.check and response.status == 503 and self._needs_ready:
                 raise ConnectionError("the member is not ready")
+            if not self.endpoint.admitted:
+                raise ConnectionError(f"status {response.status}, without the ID of a cluster")
             if not response.reusable:
                 connection.close()
                 connection = yield from self._connect()
@@ -160,12 +175,20 @@ class Attempt:
         headers.update(call.headers)
         lines = "\r\n".join(map(": ".join, headers.items()))
         target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={round(call.commit_timeout * 1000)}ms"
-        try:
-            yield from connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + body)
-        except ConnectionError:  # a member refuses a body that is too large without reading it
-            intact = False
         response = new_response(call.method)
-        yield connection.readable
+        # A member refuses a body that is too large without reading it, so its response can come first.
+        try:
+            for interest in connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + body):
+                if data := connection.receive():
+                    response.feed(data)
+                if response.status >= 400:
+                    intact = False
+                    break
+                yield interest
+        except ConnectionError:
+            intact = False
+        if intact:
+            yield connection.readable
         while not (response.complete or (call.stream and response.status == 200)):
             if (data := connection.receive()) is None:
                 yield connection.readable
@@ -173,6 +196,8 @@ class Attempt:
                 response.feed(data)
         self.node = connection.node = response.headers.get(b"trivet-node", b"")
         endpoint.stopping = b"trivet-stopping" in response.headers
+        if foreign := endpoint.identify(response):
+            raise _WrongClusterError(foreign)  # closes the connection: behind a balancer, a new one may reach the right cluster
         self._reusable = intact and response.complete and response.reusable
         return response
 

@@ -8,11 +8,14 @@ from time import monotonic
 from urllib.parse import urlsplit
 
 from ._errors import warn_ignored
+from ._timeline import Timeline
 from ._variables import refuse_near_miss
 
 FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
 RELOAD_EVERY = 3.0
+# Requests append their own route to an endpoint, so a write could go to another key. A proxy may use any other path.
+_ROUTE_IN_PATH = re.compile("/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(?=/|$)")
 
 test_endpoint: str | None = None
 """The server of the running test's fixture, which clients use whatever their settings name."""
@@ -35,6 +38,8 @@ def _parse_endpoint(text: str, secured: bool) -> str:
     if re.search("[@?#]", text):
         raise ValueError("an endpoint must not have a user, a password, a query or a fragment")
     name = text if "://" in text else ("https://" if secured else "http://") + re.sub(r"^(\[.*?\]|[^:/]+)(?=/|$)", r"\1:7071", text)
+    if route := _ROUTE_IN_PATH.search(name.partition("://")[2]):
+        raise ValueError(f"the endpoint {text}: {route[0]} is a route of the API, which each request adds itself: end the URL before it")
     with contextlib.suppress(ValueError):
         if (url := urlsplit(name)).scheme in ("http", "https") and (url.hostname or "").encode("idna") and url.port != 0:
             return re.sub("(?<!/)/v1$", "", name.rstrip("/"))
@@ -105,6 +110,7 @@ class Config:
         if not timeout > 0:
             raise ValueError("the timeout must be positive")
         self.timeout = timeout
+        self.timeline = Timeline()  # the cluster that the endpoints have led to; a forked process keeps it
 
     def under_test(self) -> "Config":
         """Returns the settings that replace these during a test with the fixture. They have no other cluster's credentials."""

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from ._config import Config
 from ._connection import Address, Connection
+from ._http import Response
 from ._runtime import RENEWING, Runtime
 from ._values import escape_path
 
@@ -37,6 +38,8 @@ class Endpoint:
         self.host, self._port = (parts.hostname or "").encode("idna").decode(), parts.port or (443 if self.tls else 80)
         self.authority = (f"[{self.host}]" if ":" in self.host else self.host) + (f":{parts.port}" if parts.port else "")
         self.schemeless, self._config = url in config.schemeless, config
+        # The ID of the cluster that last responded here, or empty if it is used without one. A sole endpoint needs no probe.
+        self.cluster = b"" if len(config.endpoints) == 1 else None
         self.heard = -math.inf  # when it last served a call
         self.turn = 0  # selects the address that a new connection tries first
         self.stopping = False  # whether it has said so since its last probe; each call would then cost it a handshake
@@ -50,6 +53,24 @@ class Endpoint:
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(self.host).version == 4:
                 self._addresses, self._expires = [(socket.AF_INET, (self.host, self._port))], math.inf
+
+    @property
+    def admitted(self) -> bool:
+        """Whether it gets calls without a probe. A response from another cluster would come too late to keep a write out of it."""
+        return self.cluster in (b"", self._config.timeline.id)
+
+    def identify(self, response: Response) -> str | None:
+        """Learns from a response which cluster is here. Returns an explanation if it is the wrong one."""
+        timeline = self._config.timeline
+        if not (cluster := response.headers.get(b"trivet-cluster")):
+            if self.cluster is None and response.status < 500:  # a proxy may hide the header, or answer probes itself
+                self.cluster = b""
+            return None
+        accepted, self.cluster = timeline.accepts(cluster, response.headers), cluster
+        return None if accepted else (
+            f"the member at {self.authority} belongs to cluster {cluster.decode(errors='replace')}, which was not recovered or restored from "
+            f"this client's cluster {timeline.id.decode(errors='replace')}: check the endpoints, or open a new client to use that cluster"
+        )
 
     def sees(self, token: str, connection: Connection) -> bool:
         """Over plain HTTP, a client with a CA sends no token, and an API token needs an explicit `http://`.

@@ -13,6 +13,7 @@ from ._config import Config
 from ._endpoint import Endpoint
 from ._http import Response
 from ._runtime import THREADS, TICK, Runtime, run
+from ._search import Search
 from ._survey import Survey, shuffled
 
 LONGEST_PATIENCE = 2.0
@@ -28,7 +29,9 @@ class Router:
 
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         self.config = config
-        self.endpoints = [Endpoint(url, config, runtime) for url in (config.endpoints if config.ordered else shuffled(config.endpoints))]
+        listed = [Endpoint(url, config, runtime) for url in config.endpoints]
+        self.endpoints = listed if config.ordered else shuffled(listed)
+        self.search = Search(listed, runtime) if len(listed) > 1 and not config.timeline.id else None  # unset once the cluster is known
         # How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload.
         self.patience = 0.2
         self._latency, self._rivaled = 0.0, -math.inf
@@ -175,6 +178,9 @@ class Members(Router):
         self._survey.current = endpoint
 
     def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
+        if search := self.search:
+            self._current = next((e for e in self.endpoints if e not in search.passed), self._current)
+            self.search = None
         self._leave(self._current)
         if not self.config.ordered:
             self._survey.start_if_due()

@@ -46,8 +46,8 @@ def ends_session(problem: Problem) -> bool:
 
 
 class Session:
-    def __init__(self, id: int, token: str) -> None:
-        self.id, self.token = id, token
+    def __init__(self, id: int, token: str, cluster: bytes) -> None:
+        self.id, self.token, self._cluster = id, token, cluster
         self._opened, self._tick = time.time(), 0
         self.used = (time.monotonic(), self._opened)  # a suspended machine may advance only one of the clocks
         self.retained_bytes = 0
@@ -56,9 +56,9 @@ class Session:
         """Follows the time, so that a clone that writes later has the higher number, and is not refused."""
         return max(self._tick + 1, int((time.time() - self._opened) * 1000))
 
-    def usable(self, token: str) -> bool:
+    def usable(self, config: Config) -> bool:
         idle = max(time.monotonic() - self.used[0], time.time() - self.used[1])
-        return token == self.token and idle < TTL / 2 and self._next_tick() < LAST_TICK
+        return config.token() == self.token and config.timeline.id == self._cluster and idle < TTL / 2 and self._next_tick() < LAST_TICK
 
     def identify(self, call: Call) -> None:
         self._tick = min(self._next_tick(), LAST_TICK)
@@ -111,11 +111,11 @@ class Sessions(collections.deque[Session]):
         finally:
             transport.close()
 
-    def take(self, token: str) -> Session | None:
+    def take(self, config: Config) -> Session | None:
         while True:
             try:
                 session = self.pop()
             except IndexError:
                 return None
-            if session.usable(token):
+            if session.usable(config):
                 return session

@@ -15,11 +15,13 @@ from ._http import Response
 from ._outcome import Outcome
 from ._router import Balancer, Members
 from ._runtime import TICK, Runtime
+from ._search import Search
 from ._streams import Streams
 
 MAX_OPEN = 3  # attempts of a call at one endpoint
 MAX_TRIED = 64  # attempts that a call remembers
 MAX_STRAGGLERS = 128
+MAX_BODY_BYTES = 16 * 2**20  # the largest body that a member accepts, apart from a snapshot
 
 
 class Transport:
@@ -38,6 +40,11 @@ class Transport:
         tried: list[Attempt] = []
         racing: list[Attempt] = []
         deadline += call.wait
+        if len(call.body) > MAX_BODY_BYTES and not call.target.startswith("/v1/snapshot"):  # sending it could leave the outcome unknown
+            detail = f"the request has {len(call.body)} bytes, and the limit is {MAX_BODY_BYTES}"
+            raise TrivetError({"code": "too_large", "status": 413, "detail": detail, "limit": MAX_BODY_BYTES, "outcome": "not_applied"})
+        if search := router.search:
+            await self._find_cluster(search, call, deadline)
         call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
         last: Problem | None = None
         failures, not_before, applied, answered = 0, 0.0, False, False
@@ -95,8 +102,8 @@ class Transport:
                     # Most overloads are shorter than the second that members ask for, so half of the time is kept.
                     asked = min(attempt.retry_after * random.uniform(1, 1.5), (deadline - monotonic()) / 2)
                     not_before = max(not_before, monotonic() + asked)
-                last = problem
-            outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf for a in racing))  # a parent goes on sending
+                last = last if last and last["code"] == "wrong_cluster" else problem
+            outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf and not a.uploading for a in racing))  # a parent goes on sending
             raise TrivetError({**problem, "outcome": outcome.decide(problem)})
         finally:
             call.failed_attempts += failures + len(racing)
@@ -104,6 +111,17 @@ class Transport:
                 router.unanswered(racing[0])
             for attempt in racing:
                 self._abandon(attempt)
+
+    async def _find_cluster(self, search: Search, call: Call, deadline: float) -> None:
+        def ended() -> bool:
+            if call.tick:
+                call.tick()
+            return self.interruption(call) is not None
+
+        await search.run(ended, deadline)
+        call.failed_attempts += len(search.passed)
+        if not search.found:
+            raise TrivetError({**(self.interruption(call) or timed_out(search.problem)), "outcome": "not_applied"})
 
     def interruption(self, call: Call) -> Problem | None:
         """Returns why a call must end, apart from its deadline."""
@@ -146,8 +164,7 @@ class Transport:
     def _abandon(self, attempt: Attempt) -> None:
         attempt.wanted = False
         full = len(self._stragglers) >= MAX_STRAGGLERS and not attempt.call.unused
-        uploading = attempt.interest and attempt.interest[1]
-        if full or uploading or attempt.call.stream or self._closed:
+        if full or attempt.uploading or attempt.call.stream or self._closed:
             attempt.close()
         else:
             self._stragglers.append(attempt)
