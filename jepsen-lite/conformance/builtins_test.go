@@ -2,11 +2,16 @@ package conformance
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // background is a call that runs beside the following steps.
@@ -22,9 +27,17 @@ func (r *run) builtin(c call) (result any, found bool, err error) {
 	switch on := c.On.(type) {
 	case *fault:
 		if c.Method == "end" {
-			r.proxy.end(on)
+			on.proxy.end(on)
 		}
-		return plain(r.proxy.count(on)), c.Method == "end" || c.Method == "count", nil
+		return plain(on.proxy.count(on)), c.Method == "end" || c.Method == "count", nil
+	case *proxy:
+		switch c.Method {
+		case "url":
+			return on.URL, true, nil
+		case "lead_to":
+			on.leadTo(c.Args[0].(string))
+			return nil, true, nil
+		}
 	case *background:
 		if c.Method == "cancel" {
 			on.cancel()
@@ -42,28 +55,65 @@ func (r *run) builtin(c call) (result any, found bool, err error) {
 		r.notes = append(r.notes, c.Args...)
 		return append([]any{}, r.notes...), true, nil
 	case "proxy":
-		result, err = r.proxy.add(c.Args[0].(object))
+		on, _ := c.On.(*proxy)
+		result, err = cmp.Or(on, r.proxy).add(c.Args[0].(object))
 	case "http":
 		result, err = r.http(c.Args[0].(string), c.Args[1].(string), c.Args[2:]...)
 	case "fill":
 		err = r.fill(c.Args[0].(string), integer(c.Args[1]))
 	case "open":
-		result, err = r.open(c.Options)
+		result, err = r.open(c.Args, c.Options)
+	case "endpoint":
+		p := startProxy(r.ctx, c.Args[0].(string))
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		result, r.proxies = p, append(r.proxies, p)
+	case "recover":
+		err = r.recover()
 	default:
 		return nil, false, nil
 	}
 	return result, true, err
 }
 
-// open returns a client that is closed with the rule.
-func (r *run) open(options object) (any, error) {
-	handle, err := r.driver.do(r.ctx, call{Method: "open", Args: []any{r.proxy.URL}, Options: merged(object{"timeout": plain(patience.Seconds())}, options)})
+// open returns a client that is closed with the rule. An endpoint is a proxy or a text, and the default is the rule's proxy.
+func (r *run) open(endpoints []any, options object) (any, error) {
+	var urls []string
+	for _, endpoint := range endpoints {
+		if p, ok := endpoint.(*proxy); ok {
+			endpoint = p.URL
+		}
+		urls = append(urls, endpoint.(string))
+	}
+	list := cmp.Or(strings.Join(urls, ","), r.proxy.URL)
+	handle, err := r.driver.do(r.ctx, call{Method: "open", Args: []any{list}, Options: merged(object{"timeout": plain(patience.Seconds())}, options)})
+	if err != nil && r.client == "go" { // Open fails only for an invalid Config, with an error that has no code
+		return nil, &failure{Code: "bad_request", Outcome: "not_applied", Message: err.Error()}
+	}
 	if err == nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.opened = append(r.opened, handle)
 	}
 	return handle, err
+}
+
+// recover replaces the rule's own cluster with a successor, as an operator does who has lost a quorum.
+func (r *run) recover() error {
+	m := r.own.Members()[0]
+	m.Kill()
+	peers := filepath.Join(r.own.Dir(), "peers")
+	if err := os.WriteFile(peers, []byte(m.ID+"="+m.Advertised), 0o600); err != nil {
+		return err
+	}
+	if output, err := exec.CommandContext(r.ctx, m.Binary, "recover", "--data", m.Data, "--peers", peers, "--yes").CombinedOutput(); err != nil {
+		return fmt.Errorf("%w: %s", err, output)
+	}
+	m.Bootstrap = nil
+	if err := m.Start(r.ctx); err != nil {
+		return err
+	}
+	return m.AwaitReady(r.ctx)
 }
 
 // http sends a request straight to the member, with an optional JSON body.

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // throttledBytes is the size of the largest response that the fault "throttle" lets pass.
@@ -24,6 +25,7 @@ const throttledBytes = 256 << 10
 type proxy struct {
 	*httptest.Server
 	forward *httputil.ReverseProxy
+	target  atomic.Pointer[url.URL]
 
 	mu     sync.Mutex
 	faults []*fault
@@ -40,6 +42,7 @@ type fault struct {
 	Headers     map[string]string
 	Body        any
 
+	proxy   *proxy
 	pattern *regexp.Regexp
 	ended   chan struct{}
 	// These are guarded by proxy.mu.
@@ -48,9 +51,10 @@ type fault struct {
 }
 
 func startProxy(ctx context.Context, member string) *proxy {
-	target, _ := url.Parse(member)
 	quiet := log.New(io.Discard, "", 0)
-	p := &proxy{forward: &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, ErrorLog: quiet}}
+	p := new(proxy)
+	p.leadTo(member)
+	p.forward = &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(p.target.Load()) }, ErrorLog: quiet}
 	p.Server = httptest.NewUnstartedServer(p)
 	p.Config.ErrorLog, p.Config.Protocols = quiet, new(http.Protocols)
 	p.Config.Protocols.SetHTTP1(true)
@@ -60,8 +64,14 @@ func startProxy(ctx context.Context, member string) *proxy {
 	return p
 }
 
+// leadTo makes the proxy forward later requests to the member at a URL.
+func (p *proxy) leadTo(member string) {
+	target, _ := url.Parse(member)
+	p.target.Store(target)
+}
+
 func (p *proxy) add(fields object) (*fault, error) {
-	f := &fault{ended: make(chan struct{})}
+	f := &fault{proxy: p, ended: make(chan struct{})}
 	if err := decodeStrictly(fields, f); err != nil {
 		return nil, err
 	}

@@ -29,6 +29,9 @@ const patience = 20 * time.Second
 // hedgeDelay is the least time after which TypeScript and Python send a second attempt while the first is in flight.
 const hedgeDelay = 200 * time.Millisecond
 
+// headStart is how long a new client waits for one endpoint before it asks the next.
+const headStart = 700 * time.Millisecond
+
 func startCluster(t *testing.T, members int, flags ...string) *cluster.Cluster {
 	binary := os.Getenv("SDK_CHECK_BINARY")
 	if binary == "" {
@@ -44,7 +47,7 @@ func startCluster(t *testing.T, members int, flags ...string) *cluster.Cluster {
 
 func TestRules(t *testing.T) {
 	rules, differences := loadRules(t)
-	shared := startCluster(t, 1).URLs()[0]
+	shared, other := startCluster(t, 1).URLs()[0], startCluster(t, 1).URLs()[0]
 	drivers := map[string]driver{}
 	for _, client := range clients {
 		drivers[client] = startDriver(t, client)
@@ -52,7 +55,7 @@ func TestRules(t *testing.T) {
 	for _, rule := range rules {
 		for _, client := range clients {
 			t.Run(strings.TrimSuffix(filepath.Base(rule.file), ".yaml")+"/"+rule.Rule+"/"+client, func(t *testing.T) {
-				r := &run{t: t, rule: rule, client: client, differences: differences, driver: drivers[client], member: shared}
+				r := &run{t: t, rule: rule, client: client, differences: differences, driver: drivers[client], member: shared, other: other}
 				if r.differs(rule.Differs) {
 					t.Skip(differences[rule.Differs].Reason)
 				}
@@ -61,7 +64,8 @@ func TestRules(t *testing.T) {
 					t.Parallel()
 				}
 				if rule.Member != nil {
-					r.member = startCluster(t, 1, rule.Member...).URLs()[0]
+					r.own = startCluster(t, 1, rule.Member...)
+					r.member = r.own.URLs()[0]
 				}
 				r.execute()
 			})
@@ -76,9 +80,11 @@ type run struct {
 	client      string
 	differences map[string]difference
 	driver      driver
-	member      string
-	proxy       *proxy
-	ctx         context.Context
+	// member is the URL of the rule's member, and other that of an unrelated cluster.
+	member, other string
+	own           *cluster.Cluster // nil if the member is shared
+	proxy         *proxy
+	ctx           context.Context
 	// abort ends the run with the error of a step, also from within a function.
 	abort      context.CancelCauseFunc
 	background sync.WaitGroup
@@ -86,6 +92,7 @@ type run struct {
 	mu            sync.Mutex
 	variables     object
 	notes, opened []any
+	proxies       []*proxy
 }
 
 func (r *run) execute() {
@@ -93,13 +100,17 @@ func (r *run) execute() {
 	defer cancel()
 	r.ctx, r.abort = context.WithCancelCause(ctx)
 	r.proxy = startProxy(ctx, r.member)
+	r.proxies = []*proxy{r.proxy}
 	id := strings.ToLower(rand.Text())
-	client, err := r.open(nil)
+	client, err := r.open(nil, nil)
 	if err == nil {
-		r.variables = object{"id": id, "client": client}
+		r.variables = object{"id": id, "client": client, "member": r.member, "other": r.other}
 		err = r.steps(r.rule.Steps, nil)
 	}
-	r.abort(cmp.Or(err, r.proxy.idleFault(), errPassed))
+	for _, p := range r.proxies {
+		err = cmp.Or(err, p.idleFault())
+	}
+	r.abort(cmp.Or(err, errPassed))
 	switch cause := context.Cause(r.ctx); cause {
 	case errPassed:
 	case context.DeadlineExceeded:
@@ -114,7 +125,9 @@ func (r *run) execute() {
 	// A cluster has room for only a few indexes.
 	_, _ = (&run{ctx: ctx, member: r.member}).http("DELETE", "/v1/indexes/"+id)
 	cancel()
-	r.proxy.Close()
+	for _, p := range r.proxies {
+		p.Close()
+	}
 }
 
 // ownVariables is the entry of a local scope that has the assignments of a function's run. No reference can name it.
@@ -258,7 +271,9 @@ func (r *run) step(s step, local object) error {
 		r.set(s.Background, b, local)
 		r.background.Go(func() {
 			defer close(b.done)
+			began := time.Now()
 			b.result, b.err = r.driver.do(r.ctx, c)
+			r.set("maybe_passed_over", time.Since(began) >= headStart, local)
 		})
 		return nil
 	}
@@ -270,6 +285,7 @@ func (r *run) step(s step, local object) error {
 			result, err = r.driver.do(r.ctx, c)
 			hedged = r.client != "go" && time.Since(began) >= hedgeDelay
 			r.set("maybe_hedged", hedged, local)
+			r.set("maybe_passed_over", time.Since(began) >= headStart, local)
 		}
 		wrong := r.verify(s, local, result, err)
 		if f, failed := errors.AsType[*failure](err); wrong != nil && hedged && failed && f.Outcome == "unknown" && f.Problem["status"] != nil {
