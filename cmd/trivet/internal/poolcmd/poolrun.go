@@ -90,13 +90,7 @@ this one, CMD is terminated and the exit status is 1.`,
 		}
 		defer end()
 		r.client, r.timeout, r.Why = c, f.Timeout, "pool "+r.pool
-		r.Cmd = &exec.Cmd{
-			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
-			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id),
-		}
-		if !connect.UsesDefaultEndpoints(cmd) { // clients treat configured endpoints differently from their defaults
-			r.Cmd.Env = append(r.Cmd.Env, "TRIVET_ENDPOINTS="+strings.Join(f.ClientEndpoints(), ","))
-		}
+		r.Cmd = &exec.Cmd{Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(), Env: append(os.Environ(), r.variables(f)...)}
 		r.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, err := r.run(ctx)
 		if err == nil && status != 0 {
@@ -124,6 +118,15 @@ type poolRun struct {
 	// speaksHTTP, hasDefaultPath and saidSilent belong to checkResponds.
 	speaksHTTP, hasDefaultPath atomic.Bool
 	saidSilent                 sync.Once
+}
+
+// variables returns what is added to the command's environment.
+func (r *poolRun) variables(f *connect.Flags) []string {
+	variables := []string{"TRIVET_POOL=" + r.pool, "TRIVET_POOL_INSTANCE=" + r.id}
+	if connect.UsesDefaultEndpoints(f.Cmd) { // clients treat configured endpoints differently from their defaults
+		return variables
+	}
+	return append(variables, "TRIVET_ENDPOINTS="+strings.Join(f.ClientEndpoints(), ","))
 }
 
 func (r *poolRun) instance() client.Instance {
