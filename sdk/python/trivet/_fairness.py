@@ -1,4 +1,4 @@
-"""Gives the clients that contend for a key equal chances, by the same rules as the Go client.
+"""Gives the clients that contend for a key equal chances, much as the Go client does.
 
 A round is the duration of one attempt.
 """

@@ -180,7 +180,9 @@ class TxState:
         """Reads the keys that were not read yet. The commit requires that they stay as they are."""
         if unread := [key for key in dict.fromkeys(keys) if key not in self.stored]:
             _check_size(len(self.stored) + len(self._pages) + len(unread))
-            if (wait := min(self.api.process.turns.yields.before(unread), self.limit.left() / 4)) > 0:
+            wait = min(self.api.process.turns.yields.before(unread), self.limit.left() / 4)
+            # A transaction that has lost has waited already, and a pause would expose earlier reads to conflicts.
+            if wait > 0 and not (self.limit.conflicts or self.responses):
                 began = monotonic()
                 await self.api.runtime.sleep(wait)
                 self._turn.waited += monotonic() - began

@@ -1,4 +1,4 @@
-// Gives the clients that contend for a key equal chances, by the same rules as the Go client. A round is the duration
+// Gives the clients that contend for a key equal chances, much as the Go client does. A round is the duration
 // of one attempt.
 import { now } from './time.js';
 

@@ -229,7 +229,8 @@ export class TxState {
     if (this.#keys.size + this.#pages.length + unread.length > maxOperations) throw tooLarge();
     const began = now();
     const wait = Math.min(this.api.turns.yields.before(unread), (this.limit.deadline - began) / 4);
-    if (wait > 0) {
+    // A transaction that has lost has waited already, and a pause would expose earlier reads to conflicts.
+    if (wait > 0 && this.limit.conflicts === 0 && this.responses === 0) {
       await pause(wait, this.limit.signal);
       this.turn.waited += now() - began;
     }
