@@ -9,7 +9,7 @@ import (
 )
 
 // add adds op.Delta to the decimal number stored at a key. A missing key counts as 0. An existing key keeps its
-// lease. From LevelRealTime, one without a lease gets op's TTL, as a new key does.
+// lease. From levelRealTime, one without a lease gets op's TTL, as a new key does.
 func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
 	c := a.table.Find(key)
@@ -32,7 +32,7 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 		return p
 	}
 	id := leaseOf(old)
-	if op.TtlMs != 0 && (!old.Live() || id == 0 && a.settings.Level >= LevelRealTime) {
+	if op.TtlMs != 0 && (!old.Live() || id == 0 && a.settings.Level >= levelRealTime) {
 		id = a.grantKeyTTL(key, lease{ttlMS: op.TtlMs})
 	}
 	a.write(key, c, strconv.AppendInt(nil, sum, 10), id)
@@ -48,7 +48,7 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 // transaction that fails changes nothing.
 func (a *applier) startTTLOfRefused(op *trivetpb.Op) {
 	add := op.GetAdd()
-	if add.GetTtlMs() == 0 || a.settings.Level < LevelRealTime {
+	if add.GetTtlMs() == 0 || a.settings.Level < levelRealTime {
 		return
 	}
 	c := a.table.Find(keyString(add.Key))

@@ -146,8 +146,8 @@ const (
 	// levelKeptValues charges work for a value that a put or a touch keeps.
 	levelKeptValues = 12
 
-	// LevelRealTime is the first level at which the TTL of a key can also end in real time.
-	LevelRealTime = 13
+	// levelRealTime is the first level at which the TTL of a key can also end in real time.
+	levelRealTime = 13
 	// levelReads evicts by size and time of use, which reports of reads renew (lastread.go). It also meets nested
 	// quotas from the innermost, and refuses a write before it evicts for it.
 	levelReads = 13
@@ -181,7 +181,7 @@ func formatOf(level uint64) uint32 {
 		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 	case level < levelEviction:
 		return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
-	case level < LevelRealTime:
+	case level < levelRealTime:
 		return 9 // 9 added evictable keys
 	}
 	return 10 // 10 added the real-time deadlines of TTLs, the last reads of evictable keys, and child quotas

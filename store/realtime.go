@@ -206,7 +206,7 @@ func StartsTTL(op *trivetpb.Op) bool {
 	return false
 }
 
-// realTimeIn returns what in the operation needs LevelRealTime; "" if nothing does. It ignores ttl_pauses, because
+// realTimeIn returns what in the operation needs levelRealTime; "" if nothing does. It ignores ttl_pauses, because
 // every TTL pauses below that level.
 func realTimeIn(op *trivetpb.Op) string {
 	if put := op.GetPut(); put != nil {

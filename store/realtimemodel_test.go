@@ -138,7 +138,7 @@ func TestTTLsEndAsAModelPredictsThroughOutagesRestoresAndWrongClocks(t *testing.
 }
 
 func runTTLModel(t *testing.T, r *rand.Rand) {
-	s, m := storeAt(t, LevelRealTime), &ttlModel{keys: map[string]modelTTL{}, trueMS: 1 << 40}
+	s, m := storeAt(t, levelRealTime), &ttlModel{keys: map[string]modelTTL{}, trueMS: 1 << 40}
 	replica := restored(t, s)
 	var backup []byte
 	var saved ttlModel

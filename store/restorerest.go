@@ -204,7 +204,7 @@ func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	switch {
 	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < levelDated),
 		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < levelMeter),
-		m.RealMs != 0 && (!m.Own || m.Dated || m.Delay || m.Urgent || in.rest.settings.Level < LevelRealTime), m.Provisional && m.RealMs == 0:
+		m.RealMs != 0 && (!m.Own || m.Dated || m.Delay || m.Urgent || in.rest.settings.Level < levelRealTime), m.Provisional && m.RealMs == 0:
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < levelEtcd: // from levelEtcd, clients may choose any ID
 		return "a lease's id is not after the one before"
