@@ -231,3 +231,27 @@ func TestRestoreWithUnknownOutcomeIsNotRetried(t *testing.T) {
 		require.Empty(t, handlers)
 	})
 }
+
+// The health check before an upload must not choose the client's cluster.
+func TestConcurrentRestoresGoToTheFirstEndpointsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := &delayedMembers{delays: map[string]time.Duration{"n1": 500 * time.Millisecond}}
+		hosts := make(chan string, 100)
+		c := open(t, client.Config{
+			Endpoints: []string{"http://n1", "http://n2", "http://n3"}, DisableDiscovery: true,
+			Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
+				if r.Method != http.MethodPut {
+					return members.RoundTrip(r)
+				}
+				hosts <- r.URL.Host
+				return response(r, 200, "application/json", `{"revision":9,"keys":0}`), nil
+			}),
+		})
+		for range 3 {
+			go func() { _, _ = c.SnapshotRestore(t.Context(), strings.NewReader("file"), nil) }()
+		}
+		for range 3 {
+			require.Equal(t, "n1", <-hosts)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
@@ -79,6 +80,27 @@ func (g *stallGuard) expire() {
 // not enough, because a transfer may be expensive to repeat.
 func (c *Client) monitorTransfer(n *node, member string, move func()) (stop func()) {
 	return c.members.Monitor(n, &failover.Wait{Member: member, Every: maxCheckPause, PatientAt: time.Now(), Move: move})
+}
+
+// awaitMember fails if n leaves a health check unanswered for timeout. After any other failure, r itself gives the
+// better error. The check leaves a connection whose member is known, even behind a load balancer, for r to reuse.
+func (c *Client) awaitMember(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
+	// The response to a health check would bind the client to the cluster of n, out of the endpoints' order.
+	admitting, cancel := context.WithTimeoutCause(ctx, max(timeout, readTimeout), errSlow)
+	defer cancel()
+	if e := c.admit(admitting, n, r); e != nil {
+		return e
+	}
+	began := time.Now()
+	if state, _ := c.ready(ctx, n, new(request), timeout); state == failover.Silent && time.Since(began) >= timeout {
+		return r.noResponse(n, true, errSlow)
+	}
+	return nil
+}
+
+// guardExchange returns a guard for the member behind the connection of r.tracker. The caller sets its abort.
+func (c *Client) guardExchange(n *node, r *request) *stallGuard {
+	return &stallGuard{monitor: func(move func()) func() { return c.monitorTransfer(n, r.tracker.Link().Member(), move) }}
 }
 
 // warnOfStall is the onFailure of a transfer. It logs a move to another member, of which the caller gets no error.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io"
 	"time"
-
-	"trivet/client/internal/failover"
 )
 
 // upload is a request body that is too large to buffer, so each attempt rereads it from its file. It needs no
@@ -39,16 +37,13 @@ const (
 // errShrunk means that the file ended before its expected size.
 var errShrunk = errors.New("file was truncated during the upload")
 
-// attemptUpload sends r's upload to a member that has responded to a health check within timeout. A hung member's
-// socket would accept a small body, which would leave the outcome unknown. Behind a load balancer, the check also
-// shows which member the connection leads to.
+// attemptUpload sends r's upload to a member that has just responded. A hung member's socket would accept a small
+// body, which would leave the outcome unknown.
 func (c *Client) attemptUpload(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
-	began := time.Now()
-	// After any other failure, the upload itself gives the better error.
-	if state, _ := c.ready(ctx, n, new(request), timeout); state == failover.Silent && time.Since(began) >= timeout {
-		return r.noResponse(n, true, errSlow)
+	if e := c.awaitMember(ctx, n, r, timeout); e != nil {
+		return e
 	}
-	r.upload.stall = &stallGuard{monitor: func(move func()) func() { return c.monitorTransfer(n, r.tracker.Link().Member(), move) }}
+	r.upload.stall = c.guardExchange(n, r)
 	return c.exchange(ctx, n, r, timeLeft(ctx))
 }
 
