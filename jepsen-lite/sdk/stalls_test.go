@@ -32,8 +32,10 @@ func (w *world) startIdle(language Language, endpoints []string) {
 // A call that is too short for a second attempt still moves the next one away from a silent member.
 func TestRareCallsWithAShortTimeout(t *testing.T) {
 	w := newWorld(t, false)
-	_, err := w.admin.Put(w.ctx, "later", nil)
-	require.NoError(t, err)
+	for _, key := range []string{"first", "later"} {
+		_, err := w.admin.Put(w.ctx, key, nil)
+		require.NoError(t, err)
+	}
 	silent, repeated := map[string]*atomic.Bool{}, map[string]*atomic.Bool{}
 	for _, language := range []Language{TypeScript, Python} {
 		name, hung, seen := string(language), new(atomic.Bool), new(atomic.Bool)
@@ -51,12 +53,10 @@ func TestRareCallsWithAShortTimeout(t *testing.T) {
 		w.startIdle(language, append([]string{member.url}, w.endpoints(w.leader)...))
 	}
 	w.each(func(s *subject) error {
-		if err := s.Get(w.ctx, "later"); err != nil { // finds the cluster
-			return err
-		}
-		// On a loaded machine, the time can be over before the first attempt.
-		for !silent[s.name].Load() && w.ctx.Err() == nil {
-			_, _ = s.Do(w.ctx, Command{Op: "get", Key: "first", TimeoutMS: 100})
+		// On a loaded machine, the time can be over before the first attempt, or the client can pass over the member.
+		for served := false; !served && !silent[s.name].Load() && w.ctx.Err() == nil; {
+			_, err := s.Do(w.ctx, Command{Op: "get", Key: "first", TimeoutMS: 100})
+			served = err == nil
 			time.Sleep(2500 * time.Millisecond) // the results of probes expire
 		}
 		if err := s.Get(w.ctx, "later"); err != nil || !repeated[s.name].Load() {
