@@ -124,7 +124,8 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	defer cancel()
 	defer w.jobs.Wait()
 	defer shutdown()
-	if err = w.receiveAll(ctx); err == nil && context.Cause(ctx) == ErrClosed {
+	if err = w.receiveAll(ctx); errors.Is(err, ErrClosed) || err == nil && context.Cause(ctx) == ErrClosed {
+		// A receive may notice the Close before ctx does. Its outcome is not that of Work.
 		return (&request{op: w.op}).contextError(ErrClosed, &attemptLog{})
 	}
 	return err
