@@ -71,6 +71,13 @@ var longCalls = map[string]longCall{
 		call: func(ctx context.Context, c *client.Client, _ []byte, consume func()) error {
 			return c.SnapshotSave(ctx, consumer{consume: consume}, nil)
 		}},
+	"lines": {sender: "dostream.go DoStream", pattern: "GET /v1/kv", streams: true, noResume: true,
+		call: func(ctx context.Context, c *client.Client, _ []byte, consume func()) error {
+			return c.DoStream(ctx, "/v1/kv", nil, func(_ http.Header, body io.Reader) error {
+				_, err := io.Copy(consumer{consume: consume}, body)
+				return err
+			})
+		}},
 	"restore": {sender: "snapshot.go SnapshotRestore", pattern: "PUT /v1/snapshot", streams: true, noResume: true,
 		prepare: func(t *testing.T, c *client.Client) []byte {
 			var file bytes.Buffer

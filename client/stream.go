@@ -26,13 +26,15 @@ type stream struct {
 	idle     time.Duration
 	stall    stallGuard
 	ctx      context.Context
+	// err is the error of a read that failed before the end of the body.
+	err error
 	// abort ends the stream with a reason; end ends it without one.
 	abort func(cause error)
 	end   func()
 }
 
 // openStream sends the request to one member, which must start a response of the given media type within
-// timeout. The caller must close the stream.
+// timeout plus r.grace. The caller must close the stream.
 func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, idle time.Duration, mediaType string) (*stream, *Error) {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
@@ -41,7 +43,7 @@ func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, i
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
 	s := &stream{ctx: ctx, idle: idle, abort: cancel, end: func() { stop(); cancel(nil) }}
-	slow := time.AfterFunc(timeout, func() { cancel(errSlow) })
+	slow := time.AfterFunc(timeout+r.grace, func() { cancel(errSlow) })
 	defer slow.Stop()
 	resp, e := c.sendStream(ctx, n, r, min(left, timeout))
 	if e != nil {
@@ -98,8 +100,11 @@ func (s *stream) Read(p []byte) (int, error) {
 	s.stall.wait(stallAfter, s.idle)
 	n, err := s.body.Read(p)
 	s.stall.done()
-	if cause := context.Cause(s.ctx); err != nil && err != io.EOF && (cause == errIdle || cause == errFailover) {
-		err = cause
+	if err != nil && err != io.EOF {
+		if cause := context.Cause(s.ctx); cause == errIdle || cause == errFailover {
+			err = cause
+		}
+		s.err = err
 	}
 	return n, err
 }

@@ -133,13 +133,13 @@ for a reader that may pause for longer than the history is retained.`,
 		if cmd.Flags().Changed("after") {
 			err = each(c.List(ctx, keys, listing...), show)
 		} else {
-			// Ask the client first, because it explains connection failures and missing revisions better than a stream.
+			// Ask the client first, because its errors name the range, which those of a stream do not.
 			for _, err := range c.List(ctx, keys, append(listing, client.Limit(1), client.KeysOnly())...) {
 				if err != nil {
 					return err
 				}
 			}
-			s := connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, At: revision, Query: read.Query(cmd)}
+			s := connect.Stream{Client: c, At: revision, Query: read.Query(cmd)}
 			s.Query.Set("prefix", prefix)
 			s.Query.Set("keys_only", strconv.FormatBool(keysOnly))
 			s.Query.Set("reverse", strconv.FormatBool(reverse))

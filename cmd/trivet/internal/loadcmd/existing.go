@@ -108,9 +108,7 @@ func (w *writer) renewTogether(ctx context.Context, group []kvfile.Pair, gets []
 	}
 	txn, touches, stream := w.c.Txn(), 0, w.source
 	stream.Query = url.Values{"start": {slices.Min(keys)}, "end": {slices.Max(keys) + "\x00"}, "limit": {fmt.Sprint(2 * groupRows)}, "keys_only": {"true"}}
-	streaming, cancel := context.WithTimeout(ctx, stream.Timeout/2) // a stream waits longer for a silent member than the client does
-	defer cancel()
-	err := stream.Each(streaming, func(it connect.StreamedItem) error {
+	err := stream.Each(ctx, func(it connect.StreamedItem) error {
 		i, ok := candidates[it.Lease]
 		if ttl, _ := time.ParseDuration(it.TTL); ok && ttl == group[i].TTL && !renewed[i] && !w.lacksPause(group[i], it.Deadline) {
 			txn.If(client.Unchanged(gets[i].Get.Item)).Then(client.OpTouch(string(group[i].Key)))

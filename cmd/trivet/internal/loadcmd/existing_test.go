@@ -102,7 +102,7 @@ func TestOnlyKeysWithTheValueAndTTLOfTheirRowsAreRenewedTogether(t *testing.T) {
 	}
 	res, err := gets.Commit(t.Context())
 	require.NoError(t, err)
-	l := writer{fileLoad: &fileLoad{c: s.Client, source: connect.Stream{Endpoints: s.cluster.Endpoints(), Timeout: time.Minute}}}
+	l := writer{fileLoad: &fileLoad{c: s.Client, source: connect.Stream{Client: s.Client}}}
 	require.Equal(t, []bool{true, true, false, false, false, false, false}, l.renewTogether(t.Context(), group, res.Results))
 
 	s.put("a", "newer", client.WithLease(res.Results[1].Get.Item.Lease))

@@ -78,8 +78,7 @@ The output is complete only if the exit status is 0.`,
 		if *revision != 0 {
 			at = append(at, client.AtRevision(*revision))
 		}
-		// Count first, because the client's errors explain connection failures and missing revisions better
-		// than the stream's.
+		// Count first, to find a prefix that matches nothing.
 		for _, prefix := range args {
 			switch keys, err := c.Count(ctx, client.Prefix(prefix), at...); {
 			case err != nil:
@@ -91,7 +90,7 @@ The output is complete only if the exit status is 0.`,
 			}
 		}
 		e := export{
-			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
+			source: connect.Stream{Client: c, Prefix: args[0], At: *revision},
 			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
 			leased: *leased,
 			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
@@ -246,7 +245,7 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		}
 		return visit(p)
 	})
-	if p, ok := errors.AsType[*connect.Problem](err); ok && p.Code == "bad_request" && s.Query != nil {
+	if errors.Is(err, client.ErrBadRequest) && s.Query != nil {
 		err = fmt.Errorf("%w: to export several prefixes, finish the upgrade, or pass only upgraded members in --endpoints", err)
 	}
 	s.Done, s.Total = s.Done-leftOut, s.Total-leftOut

@@ -548,7 +548,7 @@ func TestJobsLoadEvenIfCompactionInterruptsTheQueueListing(t *testing.T) {
 	require.NoError(t, err)
 	defer behind.Close()
 	l := newTestLoad(behind, loadOptions{}, io.Discard)
-	l.source = connect.Stream{Endpoints: []string{compacting.URL}, Timeout: time.Minute}
+	l.source = connect.Stream{Client: behind}
 	require.NoError(t, l.load(t.Context(), strings.NewReader(file.String()+"queues/q/data/new,x\nqueues/q/jobs/new,\n"), io.Discard))
 	require.NotZero(t, compactions.Load())
 	stats, err := q.Stats(t.Context())

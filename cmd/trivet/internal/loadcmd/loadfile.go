@@ -74,7 +74,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 		return err
 	}
 	defer end()
-	l.c, l.source = c, connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout}
+	l.c, l.source = c, connect.Stream{Client: c}
 	if err := l.checkConnection(ctx); err != nil {
 		return err
 	}

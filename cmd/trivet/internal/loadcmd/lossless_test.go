@@ -79,7 +79,7 @@ func (s *syncSite) fillRandomly(r *rand.Rand, document func() string) {
 // backup has only its remainder. If a load may fix such a TTL to its end, only that is described.
 func (s *syncSite) describeKeys(keepsPauses bool) map[string]string {
 	keys := map[string]string{}
-	stream := connect.Stream{Endpoints: s.cluster.Endpoints(), Timeout: time.Minute, Prefix: "k/"}
+	stream := connect.Stream{Client: s.Client, Prefix: "k/"}
 	require.NoError(s.t, stream.Each(s.t.Context(), func(it connect.StreamedItem) error {
 		ttl, _ := time.ParseDuration(it.TTL)
 		expiry := fmt.Sprint(ttl, " until ", it.Deadline.UnixMilli())
