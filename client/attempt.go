@@ -197,7 +197,7 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}
-	if r.checkInterval > 0 && c.ownTransport != nil && c.members.Shared(n) {
+	if r.checkInterval > 0 && c.ownTransport != nil && (c.members.Shared(n) || len(c.cfg.Endpoints) <= 1 && !c.members.Direct(n)) {
 		c.preconnect(ctx, n)
 		limit = min(limit, timeLeft(ctx))
 	}

@@ -21,7 +21,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
@@ -318,14 +317,6 @@ func forEachLongRequest(t *testing.T, applies func(longCall) bool, test func(t *
 						cfg.Endpoints, cfg.DisableDiscovery = []string{"http://" + balancer}, true
 					}
 					c := open(t, cfg)
-					if balanced && !r.streams {
-						// A wait finds out which member serves it only if the client has seen several at that address.
-						var seen sync.WaitGroup
-						for range 2 {
-							seen.Go(func() { assert.NoError(t, c.LogSave(t.Context(), 0, time.Second, io.Discard)) })
-						}
-						seen.Wait()
-					}
 					test(t, r, p, func(consume func()) <-chan error {
 						ended := make(chan error, 1)
 						go func() { ended <- r.call(t.Context(), c, input, consume) }()
