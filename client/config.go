@@ -87,7 +87,8 @@ type Config struct {
 	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.
 	// Methods such as Update, List and Lock may make several calls, and renewals are reported too.
 	// Watches, cache hits and Status are not. OnCall runs on the calling goroutine, so it must be fast
-	// and safe for concurrent use. It must not use the Client.
+	// and safe for concurrent use. It must not use the Client. A panic in it is logged, and does not affect
+	// the call.
 	OnCall func(context.Context, CallInfo)
 	// Traceparent, if non-nil, returns the W3C traceparent header for a call's context, so that the members
 	// continue its trace. An empty or malformed value is not sent. A batch carries the header of its first call
