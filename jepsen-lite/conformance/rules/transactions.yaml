@@ -317,6 +317,21 @@
     - {notes: [], returns: [1]}
     - *nothing
 
+- rule: an outage during a read is reported with its cause, even after a conflict
+  steps:
+    - *patient
+    - proxy: [{match: $id/down, do: respond, status: 503, body: {code: no_leader, status: 503, outcome: not_applied, retryable: true, detail: an election}}]
+    - each: {outage: [1, 2]}
+      transaction: []
+      with: {timeout: 4}
+      function:
+        - when: {run: $outage}
+          tx.get: [$id/down]
+          fails: &outage {code: !match unavailable|timeout, message: !match an election}
+        - {when: {run: 1, outage: 2}, all: [{tx.get: [$id/hot]}, {add: [$id/hot, 1]}, {tx.put: [$id, 1]}]}
+      fails: *outage
+    - *nothing
+
 - rule: a function that outlasts the timeout is named as the cause, and no commit is sent
   steps:
     - {proxy: [{match: $id/slow, do: hold}]}

@@ -8,6 +8,7 @@ from time import monotonic
 from typing import Any
 
 from ._errors import TrivetError
+from ._runtime import TICK
 
 LONGEST_MARGIN = 0.1  # the most time before its deadline in which a transaction starts no request
 
@@ -38,18 +39,24 @@ class TxLimit:
         self._since = now if own else None
 
     @contextmanager
-    def running(self, loop: asyncio.AbstractEventLoop | None, abandon: Callable[[TrivetError], None]) -> Iterator[None]:
+    def running(
+        self, loop: asyncio.AbstractEventLoop | None, abandon: Callable[[TrivetError], Exception]
+    ) -> Iterator[None]:
         """Encloses the function of an attempt.
 
-        At the deadline, an async function is canceled, and `abandon` gets the error. Nothing can interrupt a blocking one.
+        At the deadline, an async function is canceled, and `abandon` chooses the error. Nothing can interrupt a blocking one.
         """
 
-        error: TrivetError | None = None
+        error: Exception | None = None
+        timer: asyncio.TimerHandle | None = None
 
         def expire() -> None:
-            nonlocal error
-            assert task
-            abandon(error := self._expired())
+            nonlocal error, timer
+            assert loop and task
+            if self._since is None:  # a read that is in flight ends at the deadline too, and its error has the cause
+                timer = loop.call_later(TICK, expire)
+                return
+            error = abandon(self._expired())
             task.cancel()
 
         task = asyncio.current_task(loop) if loop and self.timeout < math.inf else None

@@ -70,9 +70,11 @@ class TxState:
     def limits(self) -> dict[str, Any]:
         return self.limit.of_request()
 
-    def abandon(self, error: TrivetError) -> None:
-        self.refused = self._abandoned = error
+    def abandon(self, error: TrivetError) -> Exception:
+        """Ends the function's use of the `tx` at the timeout, and returns the transaction's error."""
+        self.refused, self._abandoned = self.refused or error, error
         self.over = self.cut_short = True
+        return self.refused
 
     def refuse_outside(self, ranges: Iterable[KeyRange]) -> None:
         """Fails, and prevents the commit, if the function has read what it is about to write through the client."""

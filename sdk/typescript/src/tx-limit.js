@@ -1,5 +1,5 @@
 import { abortedError, TrivetError } from './errors.js';
-import { now } from './time.js';
+import { now, tick } from './time.js';
 
 /** The most time before its deadline in which a transaction starts no request. */
 const longestMargin = 100;
@@ -50,8 +50,11 @@ export class TxLimit {
       abandon(signal?.aborted ? abortedError(signal) : this.#expired());
       ended.resolve(undefined);
     };
+    // A read that is in flight ends at the deadline too, and its error has the cause.
+    const expire = () => void (this.#since === undefined ? (timer = setTimeout(expire, tick)) : end());
     const left = this.deadline - now();
-    const timer = left < longestTimer ? setTimeout(end, Math.max(left, 0)) : undefined;
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer = left < longestTimer ? setTimeout(expire, Math.max(left, 0)) : undefined;
     signal?.addEventListener('abort', end);
     [this.#ownTime, this.#since] = [0, now()];
     try {
