@@ -204,6 +204,21 @@ class TransactionTest(unittest.TestCase):
         asyncio.run(transact())
         self.assertEqual(self.values(), [1, 1, 1])
 
+    def test_the_writes_keep_their_order_if_operations_are_removed_from_ops(self):
+        def body(tx):
+            tx.ops += [dropped, one, dropped]
+            tx.enqueue(self.name, 2)
+            tx.ops = [op for op in tx.ops if op is not dropped]
+            tx.enqueue(self.name, 3)
+            tx.ops.append(four)
+            tx.enqueue(self.name, 5)
+            tx.ops.append(four)
+
+        one, four, dropped = ({"op": "enqueue", "queue": self.name, "json": n} for n in (1, 4, 0))
+        self.client.transaction(body)
+        received = self.client.request("POST", f"/v1/queues/{self.name}/receive?values=json", body={"limit": 10})
+        self.assertEqual([job["json"] for job in received["jobs"]], [1, 2, 3, 4, 5, 4])
+
     def test_a_timeout_cancels_only_the_function_and_a_cancellation_is_no_timeout(self):
         async def hang(_):
             started.set()

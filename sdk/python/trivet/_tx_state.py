@@ -54,7 +54,7 @@ class TxState:
         self.seen: set[str] = set()  # the keys that the function has asked for, or that a query has returned
         self._listed: list[KeyRange] = []  # the ranges that the function has listed
         self._writes: list[Fields] = []
-        self._preceding: list[int] = []  # for each of `_writes`, the number of `ops` that precede it
+        self._preceding: list[list[object]] = []  # for each of `_writes`, the `ops` as they were when it was made
         self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
         self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
         self.over = False
@@ -252,7 +252,7 @@ class TxState:
                 _check_key(key)
                 self._written[key] = len(self._writes)
             self._writes.append(op)
-            self._preceding.append(len(self.ops))
+            self._preceding.append([*self.ops])
             return
         earlier = self._writes[self._written[key]]
         if earlier["op"] not in _REPLACING or op["op"] not in _REPLACING:
@@ -266,8 +266,12 @@ class TxState:
     def operations(self) -> list[object]:
         """Returns the writes and the `ops` in the order in which the function has made them."""
         merged: list[object] = [*operations(self.ops)]
+        at = 0
         for i, (op, preceding) in enumerate(zip(self._writes, self._preceding, strict=True)):
-            merged.insert(i + preceding, op)
+            # The function may have removed some of the `ops` since, which has moved the others to lower indexes.
+            while at < len(self.ops) and self.ops[at] in preceding[at:]:
+                at += 1
+            merged.insert(i + at, op)
         return merged
 
     def replaced(self) -> list[tuple[str, int]]:

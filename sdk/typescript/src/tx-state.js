@@ -322,7 +322,7 @@ export class TxState {
     }
     if (key !== undefined) this.#written.set(key, at);
     this.#writes[at] = op;
-    this.#preceding[at] ??= this.ops.length;
+    this.#preceding[at] ??= [...this.ops];
   }
 
   /**
@@ -340,7 +340,12 @@ export class TxState {
   /** Returns the writes and the `ops` in the order in which the function has made them. @returns {Op[]} */
   operations() {
     const all = this.ops.map(encodeTxn);
-    for (const [i, op] of this.#writes.entries()) all.splice(i + (this.#preceding[i] ?? 0), 0, op);
+    let next = 0;
+    for (const [i, op] of this.#writes.entries()) {
+      // The function may have removed some of the `ops` since, which has moved the others to lower indexes.
+      while (this.#preceding[i]?.includes(/** @type {Op} */ (this.ops[next]), next)) next++;
+      all.splice(i + next, 0, op);
+    }
     return all;
   }
 

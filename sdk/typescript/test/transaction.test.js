@@ -120,6 +120,26 @@ test('a read may be awaited in any way, even if it has not finished', async () =
   assert.deepEqual(await valuesOf([a]), [ways.length]);
 });
 
+test('the writes keep their order if operations are removed from tx.ops', async () => {
+  const queue = randomUUID();
+  const [one, four, dropped] = [1, 4, 0].map((json) => ({ op: 'enqueue', queue, json }));
+  await trivet.transaction((tx) => {
+    tx.ops.push(dropped, one, dropped);
+    tx.enqueue(queue, 2);
+    tx.ops.shift();
+    tx.ops.pop();
+    tx.enqueue(queue, 3);
+    tx.ops.push(four);
+    tx.enqueue(queue, 5);
+    tx.ops.push(four);
+  });
+  const { jobs } = await trivet.request('POST', `/v1/queues/${queue}/receive?values=json`, { body: { limit: 10 } });
+  assert.deepEqual(
+    jobs.map((job) => job.json),
+    [1, 2, 3, 4, 5, 4],
+  );
+});
+
 test('a signal ends a transaction whose function hangs', async () => {
   const stop = new AbortController();
   const hang = () => new Promise(() => setImmediate(() => stop.abort()));
