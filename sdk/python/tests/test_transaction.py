@@ -154,6 +154,12 @@ class TransactionTest(unittest.TestCase):
         async def forget_page(tx):
             self.addCleanup(tx.query_page(self.name).close)
 
+        async def forget_listing(tx):
+            tx.list(b)
+
+        async def forget_query(tx):
+            tx.query(self.name)
+
         async def forget_gather(tx):
             tasks.append(asyncio.gather(write_after_read(tx), write_after_read(tx)))
 
@@ -185,6 +191,8 @@ class TransactionTest(unittest.TestCase):
             (forget, "not awaited"),
             (forget_many, "not awaited"),
             (forget_page, "not awaited"),
+            (forget_listing, "not awaited"),
+            (forget_query, "not awaited"),
             (forget_gather, "after its function"),
             (outlive, "after its function"),
             (cancel, "^aborted"),

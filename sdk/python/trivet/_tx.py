@@ -215,6 +215,17 @@ class AsyncTx(BaseTx):
     get_many = _tracked(BaseTx._get_many)
     query_page = _tracked(BaseTx._query_page)
 
+    def _iterate(self, pages: Pages) -> AsyncIterator[Item]:
+        """Lets an iterator that is never started prevent the commit, because `if tx.query(index)` would always hold."""
+
+        async def items() -> AsyncIterator[Item]:
+            self._state.unstarted -= 1
+            async for item in pages:
+                yield item
+
+        self._state.unstarted += 1
+        return items()
+
     @_guarded
     def list(
         self,
@@ -225,9 +236,9 @@ class AsyncTx(BaseTx):
         limit: int | None = None,
         timeout: Duration | None = None,
     ) -> AsyncIterator[Item]:
-        return aiter(self._list(prefix, after, reverse, limit, timeout))
+        return self._iterate(self._list(prefix, after, reverse, limit, timeout))
 
     def query(
         self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any
     ) -> AsyncIterator[Item]:
-        return aiter(self._query(index, after, limit, query))
+        return self._iterate(self._query(index, after, limit, query))

@@ -61,6 +61,7 @@ class TxState:
         self._abandoned: TrivetError | None = None  # the error of a timeout that has canceled the function
         self.revision = 0  # that of the commit
         self.coroutines: list[Coroutine[Any, Any, object]] = []  # the reads of an `AsyncTx`, which must be awaited
+        self.unstarted = 0  # its queries and listings that the function has not begun to iterate
         self._calls = 0  # the calls of the `tx` that are in progress
         self._idle: Any = None  # an event that `close` waits for
         self.responses = 0  # only one response is sure to show a state that has existed
@@ -120,8 +121,11 @@ class TxState:
         others.
         """
         self.over = True
-        if any(getcoroutinestate(read) == CORO_CREATED for read in self.coroutines):
-            self.refused = self.refused or TypeError("a read of a tx was not awaited, so nothing was committed")
+        if self.unstarted or any(getcoroutinestate(read) == CORO_CREATED for read in self.coroutines):
+            self.refused = self.refused or TypeError(
+                "a read of a tx was not awaited, so nothing was committed: await each of its reads, and iterate each list "
+                "and query"
+            )
         await self.api.runtime.end_turn()  # the tasks that it has not awaited may not have started yet
         if self._calls:
             self._idle = self.api.runtime.event()

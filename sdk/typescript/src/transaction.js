@@ -16,6 +16,7 @@ import { refuseOutsideWrites } from './outside-writes.js';
 import { isKey, ReadTurn } from './read-turn.js';
 import { now, pause } from './time.js';
 import { TxLimit } from './tx-limit.js';
+import { notAwaited } from './tx-read.js';
 import { TxState } from './tx-state.js';
 
 /**
@@ -89,6 +90,7 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
     result = /** @type {never} */ (decoded);
   }
   if (then.length === 0 && guard === undefined && !commit) return (await consistent(state)) ? { result } : undefined;
+  if (state.returnedEarly) throw notAwaited();
   commit ??= (body) => state.api.operate('POST', '/v1/txn', { op: 'txn', body, guard, ...state.limits() });
   refuseOutsideWrites(state.api, then); // this transaction may be part of another one's function
   try {

@@ -1,3 +1,8 @@
+export const notAwaited = () =>
+  new TypeError(
+    'a read of a tx was not awaited, so nothing was committed: await each of its reads and each function that makes one, and iterate each list and query',
+  );
+
 /**
  * The promise of a read of a `tx`. It tells whether the function has awaited it, because `if (tx.get(key))` would always
  * hold. It must be a subclass, since `await` does not call the `then` of a plain promise.
@@ -5,7 +10,7 @@
  * @extends {Promise<T>}
  */
 export class TxRead extends Promise {
-  #subscribed = false;
+  subscribed = false;
   #couldWait = false;
 
   static get [Symbol.species]() {
@@ -31,12 +36,12 @@ export class TxRead extends Promise {
    * before the event loop has had a turn, it cannot have waited for a request.
    */
   get awaited() {
-    return this.#subscribed && this.#couldWait;
+    return this.subscribed && this.#couldWait;
   }
 
   /** @type {Promise<T>['then']} */
   then(onValue, onError) {
-    this.#subscribed = true;
+    this.subscribed = true;
     return super.then(onValue, onError);
   }
 }

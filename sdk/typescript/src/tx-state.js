@@ -17,7 +17,7 @@ import { coveredBy, overlap, rangeOf, textOf, writtenBy } from './key-ranges.js'
 import { originalNumbers } from './numbers.js';
 import { runWithin } from './outside-writes.js';
 import { now, pause } from './time.js';
-import { TxRead } from './tx-read.js';
+import { notAwaited, TxRead } from './tx-read.js';
 
 /** The limit on a transaction's comparisons, and on its operations. */
 const maxOperations = 512;
@@ -36,7 +36,7 @@ export class TxState {
   #pages = [];
   /** @type {Op[]} */
   #writes = [];
-  /** For each of `#writes`, the number of `ops` that precede it. @type {number[]} */
+  /** For each of `#writes`, the `ops` as they were when it was made. @type {Op[][]} */
   #preceding = [];
   /** The index in `#writes` of each key's operation. @type {Map<string, number>} */
   #written = new Map();
@@ -57,6 +57,10 @@ export class TxState {
   ops = [];
   /** The number of responses that were read. Only one is sure to show a state that has existed. */
   responses = 0;
+  /** The number of queries and listings that the function has made, but has not begun to iterate. */
+  unstarted = 0;
+  /** Set if the function has returned before it could have waited for a read. That prevents only a commit. */
+  returnedEarly = false;
   /** The first error of a read or a write. It prevents the commit. @type {unknown} */
   refused;
   /** Set if the cluster has failed a read or the call has ended, in which case validating the reads would fail too. */
@@ -92,11 +96,8 @@ export class TxState {
           this.cutShort = this.#over = true;
         },
       );
-      if (!this.#given.every((read) => read.awaited)) {
-        this.refused ??= new TypeError(
-          'a read of a tx was not awaited, so nothing was committed: await each of its reads, and each function that makes one',
-        );
-      }
+      if (this.unstarted > 0 || !this.#given.every((read) => read.subscribed)) this.refused ??= notAwaited();
+      this.returnedEarly = !this.#given.every((read) => read.awaited);
     } finally {
       await this.#close();
     }

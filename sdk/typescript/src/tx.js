@@ -50,9 +50,13 @@ export function txOf(state) {
   }
 
   /** @type {<T>(kind: 'list' | 'query', subject: string, query: t.Query, begin: (onCheck: OnCheck) => AsyncGenerator<T, void, undefined>) => AsyncGenerator<T, void, undefined>} */
-  async function* iterate(kind, subject, query, begin) {
-    const items = await state.reading(async () => begin(await state.beginPages(kind, subject, query)));
-    for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
+  function iterate(kind, subject, query, begin) {
+    state.unstarted++;
+    return (async function* () {
+      state.unstarted--;
+      const items = await state.reading(async () => begin(await state.beginPages(kind, subject, query)));
+      for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
+    })();
   }
 
   /** @type {t.Tx & {[Symbol.toPrimitive]: () => never}} */

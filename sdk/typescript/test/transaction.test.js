@@ -79,6 +79,8 @@ test('a read that is not awaited prevents the commit, even if it has finished', 
     (tx) => void tx.getMany([b]),
     (tx) => void tx.list(`${prefix}b`).next(),
     (tx) => void exists(tx),
+    async (tx) => (await tx.list(`${prefix}b`)).length,
+    (tx) => void tx.query(randomUUID()),
     async (tx) => {
       tx.get(b);
       await tx.get(b);
@@ -99,8 +101,13 @@ test('a read that is not awaited prevents the commit, even if it has finished', 
 });
 
 test('a read may be awaited in any way, even if it has not finished', async () => {
-  const [, a, b, c] = newKeys();
+  const [prefix, a, b, c] = newKeys();
+  await trivet.put(c, 1);
   const ways = [
+    (tx) => Array.fromAsync(tx.list(`${prefix}b`, { limit: 0 })),
+    async (tx) => {
+      for await (const item of tx.list(c)) return item;
+    },
     (tx) => tx.get(b),
     (tx) => Promise.all([tx.get(b), tx.getMany([c])]),
     (tx) => Promise.allSettled([b, c].map(async (key) => await tx.get(key))),
@@ -118,6 +125,13 @@ test('a read may be awaited in any way, even if it has not finished', async () =
   ];
   for (const way of ways) await trivet.transaction((tx) => (tx.add(a), way(tx)));
   assert.deepEqual(await valuesOf([a]), [ways.length]);
+});
+
+test('a function that commits nothing may stop waiting for a read at once', async () => {
+  const [, a] = newKeys();
+  const validate = () => Promise.reject(new Error('invalid'));
+  const body = (tx) => Promise.all([tx.get(a), validate()]).catch((error) => error.message);
+  assert.equal(await trivet.transaction(body), 'invalid');
 });
 
 test('the writes keep their order if operations are removed from tx.ops', async () => {
