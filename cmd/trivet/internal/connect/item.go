@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -58,11 +59,30 @@ func NewJSON(out io.Writer) *json.Encoder {
 // Printable returns s in a form that fits on one line of output. It quotes s like a Go string if s is not valid
 // UTF-8, contains unprintable characters, or begins with a double quote.
 func Printable[T ~string | ~[]byte](s T) string {
-	text := string(s)
-	if strings.HasPrefix(text, `"`) || !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return strconv.Quote(text)
+	if needsQuotes(s) {
+		return strconv.Quote(string(s))
 	}
-	return text
+	return string(s)
+}
+
+func needsQuotes[T ~string | ~[]byte](s T) bool {
+	if len(s) > 0 && s[0] == '"' {
+		return true
+	}
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' { // most text is printable ASCII, which needs no decoding
+			rest := string(s[i:])
+			return !utf8.ValidString(rest) || strings.ContainsFunc(rest, func(r rune) bool { return !strconv.IsPrint(r) })
+		}
+	}
+	return false
+}
+
+func appendPrintable[T ~string | ~[]byte](b []byte, s T) []byte {
+	if needsQuotes(s) {
+		return strconv.AppendQuote(b, string(s))
+	}
+	return append(b, s...)
 }
 
 // PrintItem prints all fields of an item, one on each line.
@@ -85,14 +105,14 @@ func PrintItem(out io.Writer, it client.Item) error {
 }
 
 // PrintListed prints one line of a list. An item without a value is printed as its key.
-func PrintListed(out io.Writer, it client.Item, asJSON bool) (err error) {
-	switch {
-	case asJSON:
-		err = NewJSON(out).Encode(JSONOf(it))
-	case it.Value == nil:
-		_, err = fmt.Fprintln(out, Printable(it.Key))
-	default:
-		_, err = fmt.Fprintf(out, "%s\t%s\n", Printable(it.Key), Printable(it.Value))
+func PrintListed(out *bufio.Writer, it client.Item, asJSON bool) error {
+	if asJSON {
+		return NewJSON(out).Encode(JSONOf(it))
 	}
+	line := appendPrintable(out.AvailableBuffer(), it.Key)
+	if it.Value != nil {
+		line = appendPrintable(append(line, '\t'), it.Value)
+	}
+	_, err := out.Write(append(line, '\n'))
 	return err
 }

@@ -35,7 +35,6 @@ type RawClient struct {
 	by   Credentials
 	// ContentType is the media type of request bodies. Empty means JSON.
 	ContentType string
-	accept      string
 }
 
 func NewRawClient(by Credentials) *RawClient {
@@ -77,9 +76,6 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 	}
 	if len(body) > 0 {
 		req.Header.Set("Content-Type", cmp.Or(c.ContentType, "application/json"))
-	}
-	if c.accept != "" {
-		req.Header.Set("Accept", c.accept)
 	}
 	if c.by.SendsToken(target) {
 		req.Header.Set("Authorization", "Bearer "+c.by.CurrentToken())

@@ -124,10 +124,13 @@ for a reader that may pause for longer than the history is retained.`,
 		}
 		defer shown.End()
 		listed := 0
-		show := func(item client.Item) error {
+		advance := func() {
 			if listed++; listed%1000 == 0 {
 				shown.Show("listed %d keys", listed)
 			}
+		}
+		show := func(item client.Item) error {
+			advance()
 			return connect.PrintListed(out, item, f.JSON)
 		}
 		if cmd.Flags().Changed("after") {
@@ -146,7 +149,14 @@ for a reader that may pause for longer than the history is retained.`,
 			if limit > 0 {
 				s.Query.Set("limit", strconv.Itoa(min(limit, math.MaxInt32)))
 			}
-			err = s.Each(ctx, func(it connect.StreamedItem) error { return show(it.Item()) })
+			lines := connect.NewJSON(out)
+			err = s.Each(ctx, func(it connect.StreamedItem) error {
+				if !f.JSON {
+					return show(it.Item())
+				}
+				advance()
+				return lines.Encode(new(it.ItemJSON))
+			})
 		}
 		return cmp.Or(err, out.Flush()) // the items before an error are valid
 	})

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -42,4 +43,24 @@ func TestAListOutlastsTheHistory(t *testing.T) {
 	status, stderr := clitest.Execute(t, NewList(), nil, &out, "k/", "--endpoints", cluster.Endpoints()[0], "--timeout", "1m")
 	require.Zero(t, status, stderr)
 	require.True(t, want.String() == out.text.String())
+}
+
+// Only a list with --after uses the client's pages.
+func TestAStreamedListPrintsTheSameAsAPagedOne(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	for _, text := range []string{"plain", "\xff", "a\x00", "é\u2028<\t", `"`, "\x7f"} {
+		_, err := cluster.Client().Put(t.Context(), "k/"+text, []byte(text), client.WithTTL(time.Hour), client.Evictable())
+		require.NoError(t, err)
+	}
+	_, err := cluster.Client().Put(t.Context(), "k/empty", nil)
+	require.NoError(t, err)
+	list := func(args ...string) string {
+		var out strings.Builder
+		status, stderr := clitest.Execute(t, NewList(), nil, &out, append(args, "k/", "--endpoints", cluster.Endpoints()[0], "--timeout", "1m")...)
+		require.Zero(t, status, stderr)
+		return out.String()
+	}
+	for _, flags := range []string{"", "--json", "--keys-only", "--keys-only --json", "--reverse --limit 3"} {
+		require.Equal(t, list(append(strings.Fields(flags), "--after", "")...), list(strings.Fields(flags)...), flags)
+	}
 }
