@@ -245,8 +245,12 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		}
 		return visit(p)
 	})
-	if errors.Is(err, client.ErrBadRequest) && s.Query != nil {
+	switch {
+	case s.Query == nil:
+	case errors.Is(err, client.ErrBadRequest):
 		err = fmt.Errorf("%w: to export several prefixes, finish the upgrade, or pass only upgraded members in --endpoints", err)
+	case errors.Is(err, client.ErrTooLarge):
+		err = fmt.Errorf("%w: export fewer prefixes at a time, or one that covers them", err)
 	}
 	s.Done, s.Total = s.Done-leftOut, s.Total-leftOut
 	return s, err

@@ -266,3 +266,16 @@ func TestExportRefusesAPatternUnlessKeysBeginWithIt(t *testing.T) {
 		require.Equal(t, want, status, stderr)
 	}
 }
+
+func TestAnExportOfTooManyPrefixesSaysWhatToDo(t *testing.T) {
+	s := newSyncSite(t)
+	var long []string
+	for i := range 20 {
+		long = append(long, fmt.Sprintf("%04000d", i))
+	}
+	status, stdout, stderr := exportRows(t, s.cluster.Endpoints()[0], append(long, "--timeout", "1m")...)
+	require.NotZero(t, status)
+	require.Empty(t, stdout)
+	_, last, _ := strings.CutLast(strings.TrimSpace(stderr), "\n")
+	require.Contains(t, last, "fewer prefixes")
+}
