@@ -63,7 +63,7 @@ var (
 	certSwitchCA = from("rotate-the-ca.md", "trivet cert renew /etc/trivet/certs --authority new/n1")
 
 	saveSnapshot    = from("upgrade.md", "trivet snapshot save before-upgrade.snapshot")
-	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=12")
+	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=13")
 	clusterFinalize = from("upgrade.md", "trivet cluster finalize")
 
 	clusterList = from("reference/kubernetes.md", "kubectl trivet exec -- cluster list").with("kubectl trivet exec --", "trivet")
