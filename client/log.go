@@ -60,5 +60,8 @@ func (c *Client) copyStream(r *request, n *node, s *stream, w io.Writer, progres
 	e := r.interrupted(n, err)
 	// A retry would append to the partial output.
 	e.noRetry = out.n > 0
+	if e.noRetry && err == errFailover {
+		e.Detail = "the member stopped serving, so the output is incomplete: try again"
+	}
 	return e
 }

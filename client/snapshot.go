@@ -23,8 +23,8 @@ const (
 // with the number of bytes written so far.
 //
 // The call tries the members in turn until one starts sending. It then returns [ErrUnavailable] within seconds
-// if that member hangs, or after a minute without progress. After such an error, or one from w, the output is
-// incomplete and must be discarded.
+// if that member hangs while another is ready, or after a minute without progress. After such an error, or one
+// from w, the output is incomplete and must be discarded.
 func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(bytes int64)) error {
 	r := &request{
 		op: "save a snapshot", method: http.MethodGet, path: snapshotPath, header: http.Header{"Accept": {octetStream}},
@@ -36,6 +36,7 @@ func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(by
 			return e
 		}
 		defer s.close()
+		s.stall.monitor = func(move func()) func() { return c.monitorSnapshot(n, s.header.Get("Trivet-Node"), move) }
 		return c.copyStream(r, n, s, w, progress)
 	}
 	return c.do(ctx, r)
@@ -57,8 +58,8 @@ type RestoreResult struct {
 // applied or may still be, and is not retried. SnapshotRestore returns [ErrBadRequest] if the file is corrupt
 // or not a snapshot.
 //
-// The call leaves a hung member within seconds. Besides ctx, the other time limits are one minute without
-// progress, and five minutes plus one per GiB after the upload completes.
+// The call leaves a hung member within seconds if another is ready. Besides ctx, the other time limits are one
+// minute without progress, and five minutes plus one per GiB after the upload completes.
 func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progress func(bytes int64)) (RestoreResult, error) {
 	const op = "restore a snapshot"
 	start, err := file.Seek(0, io.SeekCurrent)

@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"trivet/client/internal/failover"
+	"trivet/internal/apijson"
 )
 
 // stallAfter is how long a transfer waits for its member before it checks that member's health.
@@ -80,6 +82,34 @@ func (g *stallGuard) expire() {
 // not enough, because a transfer may be expensive to repeat.
 func (c *Client) monitorTransfer(n *node, member string, move func()) (stop func()) {
 	return c.members.Monitor(n, &failover.Wait{Member: member, Every: maxCheckPause, PatientAt: time.Now(), Move: move})
+}
+
+// monitorSnapshot is like monitorTransfer, but stays at a member that is alive. A save or a restore cannot resume,
+// and its own work can make the member slow, and so not ready.
+func (c *Client) monitorSnapshot(n *node, member string, move func()) (stop func()) {
+	ctx, stop := context.WithCancel(c.ctx)
+	_ = c.background(func() { // closing the client also ends the transfer
+		for ctx.Err() == nil {
+			checks, failed := context.WithCancel(ctx)
+			stopChecks := c.monitorTransfer(n, member, failed)
+			<-checks.Done()
+			stopChecks()
+			if !c.isAlive(ctx, n, member) && ctx.Err() == nil {
+				move()
+				return
+			}
+		}
+	})
+	return stop
+}
+
+// isAlive reports whether n responds, and says that the member with this ID does too, even if it is not ready.
+func (c *Client) isAlive(ctx context.Context, n *node, member string) bool {
+	var doc apijson.Cluster
+	r := clusterRequest(&doc)
+	r.probe = true
+	return c.attempt(ctx, n, r, learnTimeout) == nil &&
+		slices.ContainsFunc(doc.Members, func(m apijson.Member) bool { return m.ID == member && m.Healthy })
 }
 
 // awaitMember fails if n leaves a health check unanswered for timeout. After any other failure, r itself gives the

@@ -30,7 +30,7 @@ const (
 	// must verify and decode.
 	uploadResponseTimeout = 5 * time.Minute
 	// uploadDecodePace is the rate in bytes per second at which a slow member decodes the body. Meanwhile it may
-	// fall behind the others, so its health is checked only after that time.
+	// be too busy to answer health checks, so they begin only after that time.
 	uploadDecodePace = 8 << 20
 )
 
@@ -43,7 +43,7 @@ func (c *Client) attemptUpload(ctx context.Context, n *node, r *request, timeout
 	if e := c.awaitMember(ctx, n, r, timeout); e != nil {
 		return e
 	}
-	r.upload.stall = c.guardExchange(n, r)
+	r.upload.stall = &stallGuard{monitor: func(move func()) func() { return c.monitorSnapshot(n, r.tracker.Link().Member(), move) }}
 	return c.exchange(ctx, n, r, timeLeft(ctx))
 }
 
