@@ -67,6 +67,9 @@ that is not a snapshot requires --force.`,
 		}
 		info, err := saveTo(args[0], func(w io.Writer) error { return c.SnapshotSave(ctx, w, p.Update) })
 		p.End()
+		if errors.Is(err, client.ErrUnavailable) {
+			return fmt.Errorf("%w; %s was not changed", err, args[0])
+		}
 		if err != nil {
 			return err
 		}
