@@ -44,7 +44,7 @@ export class TxState {
   #numbers = new Map();
   /** @type {Set<Promise<unknown>>} */
   #pending = new Set();
-  /** The reads that the function is not yet known to have awaited. @type {TxRead<unknown>[]} */
+  /** The reads that the function must await. @type {TxRead<unknown>[]} */
   #given = [];
   /** The keys that the function has asked for, or that a query has returned. @type {Set<string>} */
   #seen = new Set();
@@ -144,16 +144,15 @@ export class TxState {
     }
   }
 
-  /** Is `guarded` for a read. @type {<T>(call: () => Promise<T>) => Promise<T>} */
+  /** Is `read` for a read that the function must await. @type {<T>(call: () => Promise<T>) => Promise<T>} */
   reading(call) {
-    const read = TxRead.of(this.#read(call));
-    if (this.#given.at(-1)?.awaited) void this.#given.pop(); // a listing makes one for each item
+    const read = TxRead.of(this.read(call));
     this.#given.push(read);
     return read;
   }
 
-  /** @type {<T>(call: () => Promise<T>) => Promise<T>} */
-  async #read(call) {
+  /** Is `guarded` for a read. @type {<T>(call: () => Promise<T>) => Promise<T>} */
+  async read(call) {
     const result = this.guarded(call);
     this.#pending.add(result);
     this.limit.charge(false);

@@ -55,7 +55,9 @@ export function txOf(state) {
     return (async function* () {
       state.unstarted--;
       const items = await state.reading(async () => begin(await state.beginPages(kind, subject, query)));
-      for (let next; !(next = await state.reading(() => items.next())).done;) yield next.value;
+      // Tracking each item's promise would make a listing several times slower.
+      let next = await state.reading(() => items.next());
+      for (; !next.done; next = await state.read(() => items.next())) yield next.value;
     })();
   }
 
