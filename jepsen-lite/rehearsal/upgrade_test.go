@@ -17,7 +17,7 @@ func (s *site) upgrade() {
 		return
 	}
 	held := s.level()
-	s.env = []string{holdLevel.with("12", held).text}
+	s.env = []string{holdLevel.with("13", held).text}
 	s.rollOut(*binary)
 	if s.oneIn(2) {
 		s.replaceFirst()
