@@ -388,6 +388,10 @@ func TestLongRequestsWaitForAHealthyMemberThatIsSlow(t *testing.T) {
 
 func TestStreamsWaitForASlowCaller(t *testing.T) {
 	forEachLongRequest(t, func(r longCall) bool { return r.streams }, func(t *testing.T, _ longCall, p *tap, start func(func()) <-chan error) {
+		value := make([]byte, 512<<10) // more than the buffers hold, so that the member is still sending
+		_, _ = rand.Read(value)
+		_, err := p.cluster.Client().Put(t.Context(), "large", value)
+		require.NoError(t, err)
 		// A member gives up on a caller after half a minute.
 		ended := start(sync.OnceFunc(func() { time.Sleep(20 * time.Second) }))
 		requireUndisturbed(t, p, ended, 25*time.Second)
