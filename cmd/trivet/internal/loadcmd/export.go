@@ -34,7 +34,8 @@ revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
 if the key expires, trivet_ttl if touch can renew it, trivet_evictable if it is
 evictable, and trivet_value if its value is not a JSON object. A binary key or
 value is in trivet_key64 or trivet_value64, as base64. To restore them, run
-trivet load --key '{trivet_key}' with --format json, csv or raw-csv.
+trivet load --key '{trivet_key}' with --format json, csv or raw-csv. CSV columns
+load as text unless you pass --type.
 --columns can name nested fields, such as /address/city.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
