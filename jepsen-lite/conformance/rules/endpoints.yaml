@@ -28,7 +28,7 @@
     - {write.wait: []}
     - {when: {maybe_passed_over: false}, value: [$meanwhile], returns: 0}
 
-- rule: a first endpoint that fails gets no call
+- rule: a first endpoint that fails is passed over
   steps:
     - each: {fault: [{do: hold}, {do: cut}, {do: respond, status: 502, body: Bad Gateway}]}
       all:
@@ -38,7 +38,8 @@
         - {first.proxy: [{match: $id, do: count}], as: calls}
         - {open: [$first, $second], as: new}
         - {each: {i: !range [1, 3]}, new.add: [$id, 1]}
-        - {calls.count: [], returns: 0}
+        # A proxy that responds may be refusing only the probes.
+        - {when: {fault: {do: !match hold|cut}}, calls.count: [], returns: 0}
     - {get: [$id], returns: {value: 9}}
 
 - rule: a client that starts before its cluster waits for it
@@ -93,6 +94,30 @@
     - {only.proxy: [{match: $id/later, do: count}], as: misplaced}
     - {new.put: [$id/later, 1], with: {timeout: 1}, fails: {}}
     - {misplaced.count: [], returns: 0}
+    - {only.lead_to: [$member]}
+    - {new.get: [$id], returns: {value: 1}}
+
+- rule: a client works behind proxies that answer its probes themselves
+  steps:
+    - each: {status: [200, 404, 503]}
+      all:
+        - {endpoint: [$member], as: first}
+        - {endpoint: [$member], as: second}
+        - {first.proxy: [{match: /readyz, do: respond, status: $status}]}
+        - {second.proxy: [{match: /readyz, do: respond, status: $status}]}
+        - {open: [$first, $second], as: one}
+        - {open: [$second, $first], as: another}
+        - {all: [{one.add: [$id, 1]}, {another.add: [$id, 1]}]}
+    - {get: [$id], returns: {value: 6}}
+
+- rule: a client returns to its cluster behind a proxy that answers its probes itself
+  steps:
+    - {endpoint: [$member], as: only}
+    - {only.proxy: [{match: /readyz, do: respond, status: 200}]}
+    - {open: [$only], as: new}
+    - {new.put: [$id, 1]}
+    - {only.lead_to: [$other]}
+    - {new.get: [$id], with: {timeout: 1}, fails: {message: !match wrong_cluster}, until: true}
     - {only.lead_to: [$member]}
     - {new.get: [$id], returns: {value: 1}}
 

@@ -136,6 +136,25 @@ for file in files:
                 self.assertRaisesRegex(TrivetError, "unavailable", client.get, self.name, timeout=0.15)
                 self.assertEqual(router._current.url, endpoints[1])
 
+    def test_a_probe_that_outlasts_its_call_serves_later_ones(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as distant, socket.create_server(("127.0.0.1", 0)) as silent:
+            distant.setblocking(False)
+            with (
+                Client([f"http://127.0.0.1:{each.getsockname()[1]}" for each in (distant, silent)]) as client,
+                contextlib.ExitStack() as stack,
+            ):
+
+                def found() -> bool:
+                    """Responds to each probe only after its call has timed out."""
+                    self.assertRaisesRegex(TrivetError, "unavailable", client.get, self.name, timeout=0.05)
+                    with contextlib.suppress(OSError):
+                        stack.enter_context(distant.accept()[0]).sendall(
+                            b"HTTP/1.1 200 OK\r\ntrivet-cluster: c\r\ncontent-length: 0\r\n\r\n"
+                        )
+                    return client._api.config.timeline.id == b"c"
+
+                until(found)
+
     def test_idle_clients_give_up_large_results_and_spare_connections_after_their_loop_has_ended(self) -> None:
         async def burst() -> None:
             await asyncio.gather(*(tasks.touch(self.name) for _ in range(8)))

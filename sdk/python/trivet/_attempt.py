@@ -126,7 +126,7 @@ class Attempt:
             response = yield from self._exchange(connection, PROBE, b"")
             if self.check and response.status == 503 and self._needs_ready:
                 raise ConnectionError("the member is not ready")
-            if not self.endpoint.admitted:
+            if self.node and not self.endpoint.admitted:  # if a proxy answers probes itself, only a call can show the cluster
                 raise ConnectionError(f"status {response.status}, without the ID of a cluster")
             if not response.reusable:
                 connection.close()

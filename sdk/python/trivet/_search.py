@@ -22,13 +22,19 @@ class Search:
         self.problem: Problem | None = None  # the last failure of a probe
         self._endpoints, self._runtime = endpoints, runtime
         self._waited = dict.fromkeys(endpoints, 0.0)  # calls that are shorter than a head start use it up together
+        # Whether a proxy has answered a probe, and whether a whole pass has then found nothing. It may refuse only probes.
+        self._proxied = self._blind = False
 
     @property
     def found(self) -> bool:
-        return any(endpoint.cluster is not None for endpoint in self._endpoints)
+        """Whether calls may begin."""
+        return self._blind or any(endpoint.cluster is not None for endpoint in self._endpoints)
 
-    async def run(self, ended: Callable[[], bool], deadline: float) -> None:
-        """Returns once the cluster is found, or the call has ended or timed out."""
+    async def run(self, ended: Callable[[], bool], deadline: float, abandon: Callable[[Attempt], None]) -> None:
+        """Returns once the cluster is found, or the call has ended or timed out.
+
+        Unanswered probes go to `abandon`, because a new connection and a probe may take longer than any one call.
+        """
         probes: list[Attempt] = []  # one that outlasts its head start stays in the race, in case all endpoints are slow
 
         def over() -> bool:
@@ -64,13 +70,13 @@ class Search:
                         return
                     self.passed.add(endpoint)
                     endpoint.turn += 1
-                self._waited = dict.fromkeys(self._endpoints, 0.0)
+                self._waited, self._blind = dict.fromkeys(self._endpoints, 0.0), self._proxied
                 left, pause = pause * random.uniform(0.5, 1.5), min(2 * pause, 0.5)
                 while left > 0 and not over():
                     left -= await wait(left + 0.001)
         finally:
             for probe in probes:
-                probe.close()
+                abandon(probe)
 
     def _advance(self, probes: list[Attempt]) -> None:
         for probe in probes.copy():
@@ -83,3 +89,4 @@ class Search:
                 self.passed.discard(probe.endpoint)
             elif isinstance(probe.result, dict):
                 self.problem = probe.result
+                self._proxied |= "status" in probe.result and not probe.node

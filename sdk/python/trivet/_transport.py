@@ -114,11 +114,12 @@ class Transport:
 
     async def _find_cluster(self, search: Search, call: Call, deadline: float) -> None:
         def ended() -> bool:
+            self.sweep()
             if call.tick:
                 call.tick()
             return self.interruption(call) is not None
 
-        await search.run(ended, deadline)
+        await search.run(ended, deadline, self._abandon)
         call.failed_attempts += len(search.passed)
         if not search.found:
             raise TrivetError({**(self.interruption(call) or timed_out(search.problem)), "outcome": "not_applied"})

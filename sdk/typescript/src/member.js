@@ -97,9 +97,13 @@ export class Member {
     this.pool.close();
   }
 
-  /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
-  probe(report) {
-    new Attempt(this, { method: 'GET', path: probePath, headers: {}, deadline: Infinity }, '', report).abandon();
+  /**
+   * Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded.
+   * @param {(probe: Attempt) => void} report
+   * @param {() => boolean} [needed] whether a call is waiting for it
+   */
+  probe(report, needed) {
+    new Attempt(this, { method: 'GET', path: probePath, headers: {}, deadline: Infinity }, '', report).abandon(needed);
   }
 
   /**
@@ -209,8 +213,8 @@ export class Attempt {
       return;
     }
     // The promise lets the probe's connection become free first.
-    void new Promise((resolve) => member.probe(resolve)).then((/** @type {Attempt} */ { problem }) => {
-      if (member.admitted && !member.closed && !this.#canceled) return this.#send(call, report);
+    void new Promise((resolve) => member.probe(resolve, () => !this.#canceled)).then((/** @type {Attempt} */ { problem, proxied }) => {
+      if ((member.admitted || proxied) && !member.closed && !this.#canceled) return this.#send(call, report);
       const unsent = { code: 'unavailable', detail: `${member.url.host} has not shown which cluster it belongs to`, ...problem };
       [this.done, this.problem] = [true, { ...unsent, retryable: true, outcome: 'not_applied' }];
       report(this);
@@ -284,6 +288,12 @@ export class Attempt {
     if (!call.exchange) request.end(call.body);
   }
 
+  /** Whether a proxy has responded in the member's place. If it does that to probes, only a call can show the cluster. */
+  get proxied() {
+    const headers = this.response?.headers;
+    return headers !== undefined && !headers['trivet-node'] && !headers['trivet-cluster'];
+  }
+
   /** How long a running member has held it, as far as regular calls of this method show. Behind a balancer, the call must be `probed`. */
   held() {
     if (this.done || !this.sent || !(this.member.balanced || this.member.alive > this.began)) return 0;
@@ -299,10 +309,10 @@ export class Attempt {
   }
 
   /** Lets it finish without keeping the process alive. Aborting it would cost a TLS handshake, which a busy process cannot afford. */
-  abandon() {
+  abandon(needed = () => false) {
     this.#background = true;
     this.#request?.socket?.unref();
-    if (this.#request && !this.member.balanced) this.#pool.background.add(this.#request); // at a balancer, a call waits for each probe
+    if (this.#request && !this.member.balanced) this.#pool.background.set(this.#request, needed); // at a balancer, a call waits for each probe
     this.watch();
     if (this.#wait) return; // it may yet deliver a lock or jobs, which must be released
     const { abandoned } = this.member, [oldest] = abandoned.add(this);

@@ -31,8 +31,8 @@ export class Pool {
   #tlsSession;
   /** Requests without a connection, oldest first, and whether one is being opened for them. @type {Map<http.ClientRequest, boolean>} */
   #waiting = new Map();
-  /** Requests that must not keep the process alive. @type {WeakSet<http.ClientRequest>} */
-  background = new WeakSet();
+  /** Requests that must not keep the process alive, except while their function says that a call needs them. @type {WeakMap<http.ClientRequest, () => boolean>} */
+  background = new WeakMap();
   /** When each pending handshake began. @type {Map<Socket, number>} */
   #handshakes = new Map();
   #handshakeTime = 0;
@@ -111,7 +111,7 @@ export class Pool {
     /** @type {NodeJS.Timeout | undefined} */
     let timer;
     const endIfUnneeded = () => {
-      if (socket.connecting && this.#waiting.keys().every((each) => this.background.has(each))) socket.destroy(new Error('no response'));
+      if (socket.connecting && this.#waiting.keys().every((each) => this.background.get(each)?.() === false)) socket.destroy(new Error('no response'));
     };
     const settle = (/** @type {Error | undefined} */ error) => {
       if (!this.#handshakes.delete(socket)) return;

@@ -11,7 +11,11 @@ export class Search {
   passed = new Set();
   /** The last failure of a probe. @type {Problem | undefined} */
   problem;
+  /** The number of calls that are waiting for it. */
+  waiting = 0;
   #members;
+  /** Whether a whole pass has found nothing, although a proxy has responded. Such a proxy may refuse only probes. */
+  #blind = false;
   /** @type {Promise<void> | undefined} */
   #round;
 
@@ -20,8 +24,9 @@ export class Search {
     this.#members = members;
   }
 
+  /** Whether calls may begin. */
   get found() {
-    return this.#members.some((member) => member.cluster !== undefined);
+    return this.#blind || this.#members.some((member) => member.cluster !== undefined);
   }
 
   /** Starts a pass over the endpoints unless one is running, and returns its promise, which never rejects. */
@@ -32,18 +37,24 @@ export class Search {
   /** A probe that outlasts its head start stays in the race, in case all endpoints are slow. */
   async #probeInOrder() {
     const bell = new Bell();
+    let anyProxied = false;
     for (const member of this.#members) {
       if (member.closed) return;
       let ended = false;
-      member.probe(({ problem }) => {
-        ended = true;
-        if (member.admitted) this.passed.delete(member);
-        else this.problem = problem;
-        bell.ring();
-      });
+      member.probe(
+        ({ problem, proxied }) => {
+          ended = true;
+          anyProxied ||= proxied;
+          if (member.admitted) this.passed.delete(member);
+          else this.problem = problem;
+          bell.ring();
+        },
+        () => this.waiting > 0,
+      );
       for (let waited = 0; !ended && !this.found && waited < headStart; waited += tick) await bell.wait(tick);
       if (this.found) return;
       this.passed.add(member);
     }
+    this.#blind = anyProxied;
   }
 }

@@ -220,6 +220,7 @@ export class Transport {
   async #findCluster(search, call) {
     const { deadline, signal } = call, bell = new Bell();
     let notBefore = 0, rounds = 0;
+    search.waiting++;
     while (!search.found && !this.closed && !signal?.aborted && now() < deadline) {
       if (now() >= notBefore) {
         notBefore = Infinity;
@@ -230,6 +231,7 @@ export class Transport {
       }
       await bell.wait(Math.min(tick, Math.min(deadline, notBefore) - now()));
     }
+    search.waiting--;
     call.failedAttempts = (call.failedAttempts ?? 0) + search.passed.size;
     if (!search.found && !this.closed && !signal?.aborted) throw new TrivetError(timedOut(search.problem));
     if (!search.found || !this.#search) return;
