@@ -91,7 +91,7 @@ func (c *Client) noteResponder(n *node, r *request, resp *http.Response) {
 // checkHealth probes a member and returns its state and ID. It uses a separate connection, because waiting
 // requests may occupy all regular ones.
 func (c *Client) checkHealth(n *node) (failover.State, string) {
-	if !c.binding.found.Load() {
+	if !c.binding.found.Load() && c.timeline().id() == "" {
 		return failover.Silent, "" // a response would bind the client out of order
 	}
 	if c.members.Unreachable() && !c.warnedUnreachable.Swap(true) {
