@@ -1,15 +1,22 @@
 package client_test
 
 import (
+	"context"
+	"net"
 	"net/http"
+	"strconv"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/trivettest"
 )
 
 // delayedMembers is a Transport whose members each have a cluster of their own name, unless cluster is set, and
@@ -75,4 +82,42 @@ func TestASlowFirstEndpointStillDecidesTheCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A watch that is not alone uses HTTP/2, and so another path than the calls.
+func TestConcurrentWatchesUseTheFirstEndpointsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ours, theirs := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory()), trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
+		want, err := ours.Client().Cluster(t.Context())
+		require.NoError(t, err)
+		for range 10 { // a client prefers a random endpoint
+			c := open(t, client.Config{
+				Endpoints: []string{"http://ours:1", "http://theirs:1"}, DisableDiscovery: true,
+				DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+					cluster := theirs
+					if address == "ours:1" {
+						cluster = ours
+						select { // it responds last
+						case <-time.After(100 * time.Millisecond):
+						case <-ctx.Done():
+						}
+					}
+					return cluster.DialContext(ctx, network, strings.TrimPrefix(cluster.Endpoints()[0], "http://"))
+				},
+			})
+			var watches sync.WaitGroup
+			for i := range 8 {
+				watches.Go(func() {
+					for _, err := range c.Watch(t.Context(), client.Key(strconv.Itoa(i))) {
+						assert.NoError(t, err)
+						break
+					}
+				})
+			}
+			watches.Wait()
+			got, err := c.Cluster(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, want.ID, got.ID)
+		}
+	})
 }

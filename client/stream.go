@@ -277,6 +277,9 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 		return nil, r.noResponse(n, true, err)
 	}
 	defer done()
+	if e := c.admit(ctx, n, r); e != nil { // during the turn, so that watches that start together share one probe
+		return nil, e
+	}
 	if !c.triesHTTP2(n) { // another watch has meanwhile found that the node lacks HTTP/2
 		return c.send(ctx, n, r, left)
 	}
