@@ -127,8 +127,8 @@ func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
 		require.LessOrEqual(t, state.Updates, 2*updates, "%s: calls of the function", s.name)
 
 		_, err = s.Do(w.ctx, Command{Op: "update", Key: "updated/" + s.name, Value: "nested"})
-		require.NoError(t, err, s.name)
+		require.ErrorContains(t, err, "updated/"+s.name, "a nested update of the key is refused instead of waiting for its caller")
 		n, _ := w.value("updated/" + s.name)
-		require.Equal(t, updates+2, n, s.name)
+		require.Equal(t, updates, n, s.name)
 	}
 }

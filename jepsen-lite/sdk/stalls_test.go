@@ -53,6 +53,11 @@ func TestRareCallsWithAShortTimeout(t *testing.T) {
 		w.startIdle(language, append([]string{member.url}, w.endpoints(w.leader)...))
 	}
 	w.each(func(s *subject) error {
+		// The search for the cluster would leave the short call too little time to show that the member is silent.
+		if err := s.Get(w.ctx, "later"); err != nil {
+			return err
+		}
+		time.Sleep(2500 * time.Millisecond)
 		// On a loaded machine, the time can be over before the first attempt, or the client can pass over the member.
 		for served := false; !served && !silent[s.name].Load() && w.ctx.Err() == nil; {
 			_, err := s.Do(w.ctx, Command{Op: "get", Key: "first", TimeoutMS: 100})

@@ -195,7 +195,7 @@ for file in files:
             self.client.delete(self.name)
 
         with mock.patch("trivet._turns.LONGEST_TURN", 3600):
-            nest(lambda inner: inner())
+            self.assertRaises(TypeError, nest, lambda inner: inner())
         with ThreadPoolExecutor() as threads:
             nest(lambda inner: threads.submit(inner).result())
 

@@ -1,5 +1,6 @@
 """Values, `update` and arguments. These tests need the member of test_client.py."""
 
+import contextvars
 import copy
 import dataclasses
 import math
@@ -58,7 +59,8 @@ class ValuesTest(unittest.TestCase):
 
     def test_update_starts_over_when_the_key_is_deleted(self) -> None:
         self.client.put(self.key, 1)
-        self.assertEqual(self.client.update(self.key, lambda old: [old, self.client.delete(self.key)]), [None, False])
+        elsewhere = contextvars.Context()  # as in another request
+        self.assertEqual(self.client.update(self.key, lambda old: [old, elsewhere.run(self.client.delete, self.key)]), [None, False])
 
     def test_get_many_exceeds_the_limits_of_a_transaction(self) -> None:
         self.client.txn(then=[{"op": "put", "key": self.key, "json": 1, "ttl": timedelta(hours=1)}])
