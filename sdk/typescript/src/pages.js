@@ -24,8 +24,11 @@ const queryOptions = [
   'offset',
 ];
 
-/** @type {<T>(api: Api, prefix: string, options: t.ListOptions, onCheck?: OnCheck) => AsyncGenerator<t.Item<T>, void, undefined>} */
-export async function* list(api, prefix, options, onCheck) {
+/**
+ * In a transaction, `limited` lowers the timeout of each page to the time that is left.
+ * @type {<T>(api: Api, prefix: string, options: t.ListOptions, onCheck?: OnCheck, limited?: <O extends t.CallOptions>(options: O) => O) => AsyncGenerator<t.Item<T>, void, undefined>}
+ */
+export async function* list(api, prefix, options, onCheck, limited) {
   if (prefix === undefined || prefix === null)
     throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
   const shared = common(options, 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
@@ -47,7 +50,7 @@ export async function* list(api, prefix, options, onCheck) {
     /** @type {{items: t.RawItem[], next?: string, more?: boolean, check: string}} */
     const { items, next, more, check } = await (plain
       ? api.operate('GET', '/v1/kv', { ...shared, query, op: 'range' })
-      : api.json('GET', '/v1/kv', { ...shared, query }));
+      : api.json('GET', '/v1/kv', { ...(limited?.(shared) ?? shared), query }));
     onCheck?.(check);
     for (const raw of items) yield itemOf(raw);
     if (!next && !more) return;

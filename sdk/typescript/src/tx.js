@@ -71,7 +71,7 @@ export function txOf(state) {
         return state.getMany([...keys]);
       }),
     list: (prefix, options = {}) =>
-      iterate('list', prefix, options, (onCheck) => list(api, prefix, limited(options), onCheck)),
+      iterate('list', prefix, options, (onCheck) => list(api, prefix, options, onCheck, limited)),
     queryPage: (index, query = {}) =>
       state.reading(async () => checkedPage(index, query, await state.beginPages('query', index, query))),
     query: (index, query = {}) =>

@@ -169,6 +169,20 @@ test('no commit starts just before the deadline', async (t) => {
   await assert.rejects(trivet.transaction(slow, { timeout: 1_000_000 }), { code: 'timeout', outcome: 'not_applied' });
 });
 
+test('the pages of a listing share the timeout of the transaction', async (t) => {
+  const [prefix] = newKeys();
+  await Promise.all(Array.from({ length: 1001 }, (_, i) => trivet.put(prefix + i, i)));
+  const clock = performance.now.bind(performance);
+  let skipped = 0;
+  t.mock.method(performance, 'now', () => clock() + skipped);
+  const keys = [];
+  const slow = async (tx) => {
+    for await (const { key } of tx.list(prefix)) if (keys.push(key) === 1000) skipped = 1_000_000;
+  };
+  await assert.rejects(trivet.transaction(slow, { timeout: 1_000_000 }), { code: 'timeout' });
+  assert.equal(keys.length, 1000);
+});
+
 test('an update that has lost pauses for at most four rounds, and one that has won yields', async (t) => {
   assert.deepEqual(
     [1, 5, 1000].map((conflicts) => conflictPause(8, conflicts)),
