@@ -77,7 +77,7 @@ func (c *Client) admit(ctx context.Context, n *node, r *request) *Error {
 	return &own
 }
 
-// identify probes the node, and fails if it does not respond or belongs to another cluster.
+// identify probes the node, and fails if it does not respond, belongs to another cluster, or has none yet.
 func (c *Client) identify(ctx context.Context, n *node) *Error {
 	r := &request{method: http.MethodGet, path: readyPath, anyCluster: true}
 	resp, e := c.send(ctx, n, r, probeTimeout)
@@ -92,6 +92,12 @@ func (c *Client) identify(ctx context.Context, n *node) *Error {
 	}
 	if resp.StatusCode < http.StatusInternalServerError {
 		n.Cluster.CompareAndSwap(nil, new("")) // a proxy may hide the header, or answer probes itself
+	} else if resp.Header.Get("Trivet-Node") != "" && !c.admitted(n) {
+		// Such a member holds a call until it has a leader, and then serves it in whichever cluster it has joined.
+		e := r.newError(true)
+		e.Code, e.Status, e.Retryable, e.Node = "no_leader", resp.StatusCode, true, nodeName(n, resp.Header)
+		e.Detail = "the member has not yet bootstrapped or joined a cluster"
+		return e
 	}
 	return nil
 }
