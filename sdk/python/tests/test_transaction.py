@@ -212,6 +212,34 @@ class TransactionTest(unittest.TestCase):
         asyncio.run(transact())
         self.assertEqual(self.values(), [1, 1, 1])
 
+    def test_a_write_through_the_client_that_starts_after_the_function_is_not_repeated(self):
+        async def transact():
+            async def body(tx):
+                self.assertIsNone(await tx.get(a))
+                self.rival.put(a, 10)  # the addition alone races with the commit
+                tx.put(b, 1)
+                tasks.append(asyncio.create_task(client.add(a, 1)))
+
+            async def later(tx):
+                await tx.get(c)
+                tasks.append(asyncio.create_task(add_when_committed()))
+
+            async def add_when_committed():
+                await committed.wait()
+                await client.add(c, 1)
+
+            tasks, committed = [], asyncio.Event()
+            async with AsyncClient(timeout=60) as client:
+                with self.assertRaisesRegex(TypeError, "must not write it through the client"):
+                    await client.transaction(body)
+                await client.transaction(later)
+                committed.set()
+                await asyncio.gather(*tasks, return_exceptions=True)
+
+        a, b, c = self.keys
+        asyncio.run(transact())
+        self.assertEqual(self.values(), [11, None, 1])
+
     def test_the_writes_keep_their_order_if_operations_are_removed_from_ops(self):
         def body(tx):
             tx.ops += [dropped, one, dropped]

@@ -65,12 +65,17 @@ class Transaction:
                     read_turn.end(wrote=True)
                     await turns.take(turn, limit.conflicts, last_wait)
                 began, state = monotonic() - read_turn.waited, TxState(self.api, read_turn, limit)
-                result = await self._attempt(state, turn)
+                try:
+                    result = await self._attempt(state, turn)
+                finally:
+                    state.settled = True
                 took = monotonic() - read_turn.waited - began
                 if result is not _CONFLICT:
                     for key, read in state.replaced() if state.revision else ():
                         turns.yields.committed(key, read, state.revision, took, limit.conflicts > 0)
                     return result
+                if state.late_write:
+                    raise state.late_write
                 limit.conflicts += 1
                 others = (await self._changed_reads(state, {*keys, read_turn.name})).difference(keys)
                 read_turn.conflicted(others)

@@ -58,6 +58,8 @@ class TxState:
         self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
         self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
         self.over = False
+        self.settled = False  # the attempt has ended too
+        self.late_write: TypeError | None = None  # the error of a write through the client between those two moments
         self._abandoned: TrivetError | None = None  # the error of a timeout that has canceled the function
         self.revision = 0  # that of the commit
         self.coroutines: list[Coroutine[Any, Any, object]] = []  # the reads of an `AsyncTx`, which must be awaited
@@ -78,14 +80,20 @@ class TxState:
         return self.refused
 
     def refuse_outside(self, ranges: Iterable[KeyRange]) -> None:
-        """Fails, and prevents the commit, if the function has read what it is about to write through the client."""
-        read = [] if self.over else [*map(range_of, self.seen.copy()), *self._listed]
+        """Fails, and prevents the commit, if the function has read what it is about to write through the client.
+
+        A task may write after the function has returned, when the commit may have been sent. That only prevents a retry.
+        """
+        read = [] if self.settled else [*map(range_of, self.seen.copy()), *self._listed]
         for written in ranges:
             if covered := next((each for each in read if overlap(each, written)), None):
                 error = TypeError(
                     f"the function of a transaction has read {text_of(max(covered[0], written[0]))!r} through its tx, and "
                     "must not write it through the client, which each retry would repeat: write it through the tx"
                 )
+                if self.over:
+                    self.late_write = error
+                    return
                 self.refused = self.refused or error
                 raise error
 

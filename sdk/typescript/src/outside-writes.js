@@ -8,19 +8,15 @@ import { writtenBy } from './key-ranges.js';
 
 /**
  * The attempts whose functions enclose the running code. A socket or a timer inherits this list and may keep it for
- * long, so it is emptied when the function ends.
+ * long, so it is emptied when the attempt ends.
  * @type {AsyncLocalStorage<TxState[]>}
  */
 const running = new AsyncLocalStorage();
 
 /** Calls the function of an attempt. @type {<R>(state: TxState, body: () => R) => Promise<Awaited<R>>} */
 export async function runWithin(state, body) {
-  const states = [...(running.getStore() ?? []), state];
-  try {
-    return await running.run(states, body);
-  } finally {
-    states.length = 0;
-  }
+  state.scope = [...(running.getStore() ?? []), state];
+  return await running.run(state.scope, body);
 }
 
 /** Checks operations that a client is about to send. @type {(api: Api, ops: unknown[]) => void} */

@@ -35,7 +35,12 @@ export async function transact(api, body, options) {
     for (;;) {
       state = new TxState(api, readTurn, limit);
       const began = now() - readTurn.waited;
-      const outcome = await attempt(state, turn, body, options);
+      let outcome;
+      try {
+        outcome = await attempt(state, turn, body, options);
+      } finally {
+        state.scope.length = 0;
+      }
       const round = now() - readTurn.waited - began;
       if (outcome?.revision) {
         for (const [key, read] of state.replaced()) {
@@ -43,6 +48,7 @@ export async function transact(api, body, options) {
         }
       }
       if (outcome) return outcome.result;
+      if (state.lateWrite) throw state.lateWrite;
       const conflicts = ++limit.conflicts;
       const changed = await changedReads(state, [...turnKeys, readTurn.name], options.record?.key);
       const others = changed.filter((name) => !turnKeys.includes(name));

@@ -65,6 +65,10 @@ export class TxState {
   refused;
   /** Set if the cluster has failed a read or the call has ended, in which case validating the reads would fail too. */
   cutShort = false;
+  /** This attempt and those that enclose it, for the code that its function starts. @type {TxState[]} */
+  scope = [];
+  /** The error of a write through the client after the function has returned. @type {TypeError | undefined} */
+  lateWrite;
 
   /**
    * @param {Api} api
@@ -107,10 +111,11 @@ export class TxState {
 
   /**
    * Fails, and prevents the commit, if the function has read what it is about to write through the client.
+   * A helper may write after the function has returned, when the commit may have been sent. That only prevents a retry.
    * @param {KeyRange[]} ranges
    */
   refuseOutside(ranges) {
-    if (this.#over) return;
+    if (this.scope.length === 0) return;
     const read = [...Array.from(this.#seen, rangeOf), ...this.#listed];
     for (const range of ranges) {
       const [start] = read.find((each) => overlap(each, range)) ?? [];
@@ -119,6 +124,7 @@ export class TxState {
       const error = new TypeError(
         `the function of a transaction has read ${key} through its tx, and must not write it through the client, which each retry would repeat: write it through the tx`,
       );
+      if (this.#over) return void (this.lateWrite = error);
       this.refused ??= error;
       throw error;
     }

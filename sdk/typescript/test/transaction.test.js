@@ -154,6 +154,24 @@ test('the writes keep their order if operations are removed from tx.ops', async 
   );
 });
 
+test('a write through the client that starts after the function has returned is not repeated', async () => {
+  const [, a, b, c] = newKeys();
+  const additions = [];
+  const addAfter = async (event, key) => (await event, trivet.add(key, 1));
+  const body = async (tx) => {
+    assert.equal(await tx.get(a), undefined);
+    await rival.put(a, 10); // the addition alone races with the commit
+    tx.put(b, 1);
+    additions.push(addAfter(new Promise((resolve) => process.nextTick(resolve)), a));
+  };
+  await assert.rejects(trivet.transaction(body), /must not write it through the client/);
+  const committed = Promise.withResolvers();
+  await trivet.transaction(async (tx) => (await tx.get(c), additions.push(addAfter(committed.promise, c))));
+  committed.resolve();
+  await Promise.all(additions);
+  assert.deepEqual(await valuesOf([a, b, c]), [11, undefined, 1]);
+});
+
 test('a signal ends a transaction whose function hangs', async () => {
   const stop = new AbortController();
   const hang = () => new Promise(() => setImmediate(() => stop.abort()));
