@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -19,6 +20,11 @@ import (
 
 // headStart is how long a search waits for one endpoint before it also probes the next.
 const headStart = 700 * time.Millisecond
+
+// identityPath is forwarded by any proxy that forwards calls. It has no route, but the error names the cluster.
+const identityPath = "/v1/"
+
+var errOnlyProxy = errors.New("only a proxy has responded, and the endpoint last led to another cluster")
 
 // binding is the state of a client's search for its cluster.
 type binding struct {
@@ -79,7 +85,19 @@ func (c *Client) admit(ctx context.Context, n *node, r *request) *Error {
 
 // identify probes the node, and fails if it does not respond, belongs to another cluster, or has none yet.
 func (c *Client) identify(ctx context.Context, n *node) *Error {
-	r := &request{method: http.MethodGet, path: readyPath, anyCluster: true}
+	if e := c.identifyBy(ctx, n, readyPath); e != nil || n.Cluster.Load() == nil || c.admitted(n) {
+		return e
+	}
+	// The node last named another cluster, and a proxy has answered the probe itself.
+	if e := c.identifyBy(ctx, n, identityPath); e != nil || c.admitted(n) {
+		return e
+	}
+	return new(request).noResponse(n, true, errOnlyProxy)
+}
+
+// identifyBy is identify for one probe.
+func (c *Client) identifyBy(ctx context.Context, n *node, path string) *Error {
+	r := &request{method: http.MethodGet, path: path, anyCluster: true}
 	resp, e := c.send(ctx, n, r, probeTimeout)
 	if e != nil {
 		return e

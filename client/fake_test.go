@@ -72,8 +72,11 @@ func methodOf(r *http.Request) string {
 	return r.Method
 }
 
-// respond imitates a member. It returns nil for requests other than batches and sessions.
+// respond imitates a member. It returns nil for requests other than batches, sessions and "/v1/".
 func (f *fake) respond(r *http.Request) *http.Response {
+	if r.URL.Path == "/v1/" { // the client asks which cluster this is
+		return response(r, http.StatusNotFound, "application/problem+json", `{"code":"not_found"}`)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {

@@ -138,14 +138,14 @@ func TestIDsAreNotReusedAfterARecovery(t *testing.T) {
 func TestResponsesFromAnotherClusterAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, id, from := newFake(), "c1", ""
-		s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
-			resp := respond()
+		s := &script{sessions: true, respond: func(r *http.Request, _ int) (*http.Response, error) {
+			resp := f.respond(r)
 			resp.Header.Set("Trivet-Cluster", id)
 			if from != "" {
 				resp.Header.Set("Trivet-Recovered-From", from)
 			}
 			return resp, nil
-		})
+		}}
 		c := s.open(t, "n1", "n2")
 		defer c.Close()
 		_, err := c.Put(t.Context(), "k", nil)

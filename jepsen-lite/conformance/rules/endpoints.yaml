@@ -118,6 +118,9 @@
     - {new.put: [$id, 1]}
     - {only.lead_to: [$other]}
     - {new.get: [$id], with: {timeout: 1}, fails: {message: !match wrong_cluster}, until: true}
+    - {only.proxy: [{match: $id/later, do: count}], as: misplaced}
+    - {new.put: [$id/later, 1], with: {timeout: 1, idempotency_key: $id}, fails: {}}
+    - {misplaced.count: [], returns: 0}
     - {only.lead_to: [$member]}
     - {new.get: [$id], returns: {value: 1}}
 

@@ -57,6 +57,7 @@ class Call:
 
 
 PROBE = Call("GET", "/readyz")
+_IDENTITY_PROBE = Call("GET", "/v1/")  # any proxy forwards it; it has no route, but the error names the cluster
 
 
 class _WrongClusterError(Exception):
@@ -126,7 +127,13 @@ class Attempt:
             response = yield from self._exchange(connection, PROBE, b"")
             if self.check and response.status == 503 and self._needs_ready:
                 raise ConnectionError("the member is not ready")
-            if self.node and not self.endpoint.admitted:  # if a proxy answers probes itself, only a call can show the cluster
+            if self.endpoint.cluster and not (self.node or self.endpoint.admitted):  # a proxy hides what was another cluster
+                if not response.reusable:
+                    connection.close()
+                    connection = yield from self._connect()
+                response = yield from self._exchange(connection, _IDENTITY_PROBE, b"")
+            # If only a proxy has ever responded, the call itself shows the cluster.
+            if (self.node or self.endpoint.cluster) and not self.endpoint.admitted:
                 raise ConnectionError(f"status {response.status}, without the ID of a cluster")
             if not response.reusable:
                 connection.close()

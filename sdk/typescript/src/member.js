@@ -9,6 +9,8 @@ import { now } from './time.js';
 
 const empty = Buffer.alloc(0);
 const probePath = '/readyz';
+/** Any proxy forwards it. It has no route, but the error names the cluster. @type {Call} */
+const identityProbe = { method: 'GET', path: '/v1/', headers: {}, deadline: Infinity };
 const probeEvery = 500;
 /** A starved member raises the patience with its own slow responses, which must not excuse it. */
 const longestProbe = 1000;
@@ -208,13 +210,17 @@ export class Attempt {
     this.token = token;
     this.#wait = call.wait ?? 0;
     this.#pool = member.pool;
-    if (member.admitted || call.path === probePath) {
+    if (member.admitted || call.path === probePath || call === identityProbe) {
       this.#send(call, report);
       return;
     }
     // The promise lets the probe's connection become free first.
-    void new Promise((resolve) => member.probe(resolve, () => !this.#canceled)).then((/** @type {Attempt} */ { problem, proxied }) => {
-      if ((member.admitted || proxied) && !member.closed && !this.#canceled) return this.#send(call, report);
+    const needed = () => !this.#canceled;
+    void new Promise((resolve) => member.probe(resolve, needed)).then((/** @type {Attempt} */ probe) => {
+      const hidesAnother = probe.proxied && member.cluster && !member.admitted && !member.closed && needed();
+      return hidesAnother ? new Promise((resolve) => new Attempt(member, identityProbe, token, resolve).abandon(needed)) : probe;
+    }).then((/** @type {Attempt} */ { problem, proxied }) => {
+      if ((member.admitted || (proxied && !member.cluster)) && !member.closed && !this.#canceled) return this.#send(call, report);
       const unsent = { code: 'unavailable', detail: `${member.url.host} has not shown which cluster it belongs to`, ...problem };
       [this.done, this.problem] = [true, { ...unsent, retryable: true, outcome: 'not_applied' }];
       report(this);
