@@ -68,8 +68,15 @@ func (d *lineDecoder) readLine() ([]byte, error) {
 
 // set decodes one field. It ignores those that it does not know.
 func (d *lineDecoder) set(it *StreamedItem, name, value []byte) (err error) {
-	if d.text = d.text[:0]; value[0] == '"' {
-		d.text = jsondoc.AppendUnquoted(d.text, value)
+	if value[0] == 'n' {
+		return nil // null
+	}
+	switch string(name) {
+	case "key", "value", "key64", "value64", "expires_at", "deadline", "ttl":
+		if value[0] != '"' {
+			return errors.New("it is not a string")
+		}
+		d.text = jsondoc.AppendUnquoted(d.text[:0], value)
 	}
 	switch string(name) {
 	case "key":

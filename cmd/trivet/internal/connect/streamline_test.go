@@ -45,11 +45,26 @@ func TestALineThatIsNoItemIsAnError(t *testing.T) {
 		"<html>\n":                "not JSON",
 		"[]\n":                    "no key",
 		`{"key64":"?"}` + "\n":    "field key64",
+		`{"key":7}` + "\n":        "not a string",
+		`{"key":null}` + "\n":     "no key",
 		`{"type":"error","problem":{"code":"draining"}}` + "\n": "draining",
 	} {
 		_, err := newLineDecoder(strings.NewReader(line)).next()
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func FuzzLinesDecodeAsWithEncodingJSON(f *testing.F) {
+	f.Add(`{"key":"a\"\u00e9","value":"","create_revision":1,"mod_revision":2,"version":3,"lease":0}`)
+	f.Add(`{"key64":"/w==","value":null,"evictable":true,"expires_at":"2030-01-02T03:04:05.006Z","ttl":"1h"}`)
+	f.Fuzz(func(t *testing.T, line string) {
+		got, err := newLineDecoder(strings.NewReader(line + "\n")).next()
+		var want StreamedItem
+		if err == nil && json.Unmarshal([]byte(line), &want) == nil {
+			require.Equal(t, want.Item(), got.Item())
+			require.True(t, want.ExpiresAt.Equal(got.ExpiresAt) && want.Deadline.Equal(got.Deadline) && want.TTL == got.TTL)
+		}
+	})
 }
 
 func BenchmarkListing(b *testing.B) {
