@@ -41,12 +41,16 @@ const deadline = 30 * time.Second
 // shortScripts also run under -short.
 var shortScripts = []string{"doctor", "documents", "get_put", "index", "quota", "snapshot", "txn"}
 
+// underNohup is read at the start. After a test has handled SIGHUP and stopped, it is ignored again, but
+// signal.Ignored no longer reports that.
+var underNohup = signal.Ignored(syscall.SIGHUP)
+
 // TestScripts runs the CLI scripts in testdata/script. They share a three-process cluster, whose URLs are in
 // TRIVET_ENDPOINTS and N1 to N3, so each uses its own keys. Scripts about serve and dev start their own
 // processes. scriptCommands extends testscript's commands.
 func TestScripts(t *testing.T) {
 	// Under nohup, the scripts' shells would inherit an ignored SIGHUP, which they cannot trap.
-	if signal.Ignored(syscall.SIGHUP) {
+	if underNohup {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	ports := testports.Block(t)
