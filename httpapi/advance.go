@@ -21,7 +21,7 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 	if atLeast > now { // a later restore advances the revision to the wall clock, and would issue these revisions again
 		return request.Invalid("at_least is %d, but revisions must not overtake the wall clock, which is %d in Unix microseconds", atLeast, now)
 	}
-	result, p := c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: now}}})
+	result, p := c.authorizeAndCommit(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: now}}}))
 	if p != nil {
 		return p
 	}

@@ -17,7 +17,7 @@ func (s *Server) compact(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.audit().describe(slog.Uint64("revision", compact.Revision))
-	if _, p := c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: compact}}); p != nil {
+	if _, p := c.authorizeAndCommit(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: compact}})); p != nil {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"compact_revision":`, compact.Revision)

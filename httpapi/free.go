@@ -36,7 +36,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	results, p := c.propose(commands)
+	results, p := c.commitAsCaller(commands)
 	if p != nil {
 		return p
 	}

@@ -104,7 +104,7 @@ func proposeIndex(c *call, command *trivetpb.Command) (bool, *trivetpb.Problem) 
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return false, p
 	}
-	result, p := c.stampAndPropose(command)
+	result, p := c.authorizeAndCommit(c.stamp(command))
 	changed := result.GetIndex().GetChanged()
 	if p == nil {
 		c.audit().describeChanged(changed)

@@ -99,7 +99,7 @@ func useJoinToken(c *call, id string) *trivetpb.Problem {
 	}
 	command := &trivetpb.Command{Command: &trivetpb.Command_TokenUse{TokenUse: &trivetpb.TokenUse{Id: c.caller.Id, By: []byte(id)}}}
 	// A join token has no permissions, so the command is proposed without it.
-	results, p := c.srv.gate.Propose(c.begin(), []*trivetpb.Command{command})
+	results, p := c.srv.gate.CheckLevelAndCommit(c.begin(), []*trivetpb.Command{command})
 	if p != nil {
 		return p
 	}

@@ -172,7 +172,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	}
 	put.Value = body.bytes
 	expires, ttlMS := mayExpire(put), fullTTL(put)
-	result, p := c.stampAndPropose(&m.command)
+	result, p := c.authorizeAndCommit(c.stamp(&m.command))
 	// Neither Node.Propose nor its result retains the command.
 	m.release()
 	body.release()

@@ -79,7 +79,7 @@ func (s *Server) removeMember(c *call) *trivetpb.Problem {
 			if !token.Join || string(token.UsedBy) != id {
 				continue
 			}
-			results, p := c.propose([]*trivetpb.Command{{Command: &trivetpb.Command_TokenRevoke{TokenRevoke: &trivetpb.TokenRevoke{Id: token.Id}}}})
+			results, p := c.commitAsCaller([]*trivetpb.Command{{Command: &trivetpb.Command_TokenRevoke{TokenRevoke: &trivetpb.TokenRevoke{Id: token.Id}}}})
 			if p == nil {
 				p = results[0].Problem
 			}

@@ -72,7 +72,7 @@ func proposePool(c *call, command *trivetpb.Command) (*trivetpb.PoolResult, *tri
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p
 	}
-	result, p := c.authorizeAndPropose(command)
+	result, p := c.authorizeAndCommit(command)
 	if p != nil {
 		return nil, p
 	}

@@ -12,10 +12,24 @@ import (
 	"trivet/store"
 )
 
-// propose commits and applies commands on the caller's behalf, and returns one result for each. It first
-// reserves memory for the results. Every member builds the same results, so this reservation also bounds the
-// memory that the other members use for them.
-func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+// authorizeAndCommit checks the caller's permission for a command, and commits it. The command must already have
+// its guards and identity (stamp). It returns a problem if the check or the proposal fails, or if the result has one.
+func (c *call) authorizeAndCommit(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
+	defer c.summarizeIfSlow(&trivetpb.BatchOp{Op: command.GetOp()})
+	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
+		return nil, p
+	}
+	results, p := c.commitMatchingRetry(command, request.KeyedWrite{Command: command})
+	if p != nil {
+		return nil, p
+	}
+	return results[0], c.useResult(results[0])
+}
+
+// commitAsCaller signs commands with the caller's token, commits them, records them in the audit log of writes, and
+// returns one result for each. It first reserves memory for the results. Every member builds the same results, so
+// this reservation also bounds the memory that the other members use for them.
+func (c *call) commitAsCaller(commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	var memory int64
 	for _, command := range commands {
 		memory += c.srv.node.Store().ResultMemory(command.GetOp())
@@ -24,7 +38,7 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 		return nil, p
 	}
 	gate.Sign(c.caller, commands)
-	results, p := c.srv.gate.Propose(c.begin(), commands)
+	results, p := c.srv.gate.CheckLevelAndCommit(c.begin(), commands)
 	if audit := c.srv.writeAudit; audit != nil {
 		audit.Record(c.begin(), c.r.RemoteAddr, c.caller, commands, results, p)
 	}
@@ -45,16 +59,10 @@ func (s *Server) nodeStopped() *trivetpb.Problem {
 // errWrongResult means that a result's type does not match its command.
 var errWrongResult = errors.New("the member returned a result of an unexpected type")
 
-// stampAndPropose proposes a single command, with the guards and the identity of the request. It returns a
-// problem if the proposal fails or the command's result has one.
-func (c *call) stampAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
-	return c.authorizeAndPropose(c.stamp(command))
-}
-
 // proposeFor proposes a single command, with the guards and the identity of the request, and returns the part of
 // the result that get extracts. It returns a problem if the command fails, or if the result is of another type.
 func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb.Command) (*R, *trivetpb.Problem) {
-	result, p := c.stampAndPropose(command)
+	result, p := c.authorizeAndCommit(c.stamp(command))
 	if p != nil {
 		return nil, p
 	}
@@ -62,20 +70,6 @@ func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb
 		return nil, c.srv.problemOf(errWrongResult, true)
 	}
 	return get(result), nil
-}
-
-// authorizeAndPropose checks the caller's permission for a command, and proposes it. The command must already have
-// its guards and identity. It returns a problem if the check or the proposal fails, or if the result has one.
-func (c *call) authorizeAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
-	defer c.summarizeIfSlow(&trivetpb.BatchOp{Op: command.GetOp()})
-	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
-		return nil, p
-	}
-	results, p := c.proposeFirst(command, request.KeyedWrite{Command: command})
-	if p != nil {
-		return nil, p
-	}
-	return results[0], c.useResult(results[0])
 }
 
 // useResult sets the headers that come from the command's result, and returns the result's problem.
@@ -87,9 +81,9 @@ func (c *call) useResult(result *trivetpb.Result) *trivetpb.Problem {
 	return result.Problem
 }
 
-// proposeOp is stampAndPropose for an operation.
+// proposeOp is authorizeAndCommit for an operation, with the guards and the identity of the request.
 func (c *call) proposeOp(op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) {
-	return c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
+	return c.authorizeAndCommit(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}}))
 }
 
 // problemOf converts a member's error to an API problem. Set write if the cluster may have received a write.

@@ -47,7 +47,7 @@ func setQuota(c *call, set *trivetpb.QuotaSet) *trivetpb.Problem {
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return p
 	}
-	if _, p := c.stampAndPropose(command); p != nil {
+	if _, p := c.authorizeAndCommit(c.stamp(command)); p != nil {
 		return p
 	}
 	c.respond(http.StatusOK, media.JSON, encode.Quota(prefix, set.LimitBytes))

@@ -382,7 +382,7 @@ func (u *upload) propose(ctx context.Context, command *trivetpb.Command, again f
 	commands := []*trivetpb.Command{command}
 	gate.Sign(u.c.caller, commands)
 	for {
-		results, p := u.c.srv.gate.Propose(ctx, commands)
+		results, p := u.c.srv.gate.CheckLevelAndCommit(ctx, commands)
 		if p == nil {
 			p = results[0].Problem
 		}

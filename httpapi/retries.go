@@ -8,15 +8,15 @@ import (
 	"trivet/raftnode"
 )
 
-// proposeFirst proposes the first or only command of a request.
+// commitMatchingRetry commits the first or only command of a request, and matches a retry to its first attempt.
 //
 // A retry may have another fingerprint than its first attempt; see request.KeyedWrite. If the idempotency key is
 // taken, this member therefore examines the write that took it. If that is the same write, it proposes the command
 // again with that write's fingerprint. A rejected proposal changes nothing, and the state machine still decides
 // whether the caller may see the result.
-func (c *call) proposeFirst(command *trivetpb.Command, write request.KeyedWrite) ([]*trivetpb.Result, *trivetpb.Problem) {
+func (c *call) commitMatchingRetry(command *trivetpb.Command, write request.KeyedWrite) ([]*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{command}
-	results, p := c.propose(commands)
+	results, p := c.commitAsCaller(commands)
 	taken := func() bool {
 		return p == nil && results[0].GetProblem().GetCode() == trivetpb.Code_IDEMPOTENCY_KEY_REUSED
 	}
@@ -34,7 +34,7 @@ func (c *call) proposeFirst(command *trivetpb.Command, write request.KeyedWrite)
 		print := first[:]
 		if taken() && !bytes.Equal(print, own) && write.Matches(print) {
 			command.Fingerprint = print
-			results, p = c.propose(commands)
+			results, p = c.commitAsCaller(commands)
 		}
 	}
 	return results, p

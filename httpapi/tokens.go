@@ -46,7 +46,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// proposeToken is stampAndPropose for commands on API tokens.
+// proposeToken is proposeFor for commands on API tokens.
 func proposeToken(c *call, command *trivetpb.Command) (*trivetpb.APIToken, *trivetpb.Problem) {
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p

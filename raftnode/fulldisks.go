@@ -20,7 +20,7 @@ func (n *Node) proposeOnFullDisks(ctx context.Context, commands []*trivetpb.Comm
 	if len(allowed) == 0 {
 		return nil, refusal
 	}
-	applied, err := n.proposer.Propose(ctx, allowed)
+	applied, err := n.proposer.EncodeAndCommit(ctx, allowed)
 	if err != nil {
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func (s *served) withToken(token *trivetpb.APIToken) context.Context {
 	secret, hash := access.Secret(sha256.Sum256([]byte(token.Name)))
 	token.Hash = hash[:]
 	create := &trivetpb.Command{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{Token: token}}}
-	_, err := s.api.propose(soon(s.t), nil, create)
+	_, err := s.api.commitOrFail(soon(s.t), nil, create)
 	require.NoError(s.t, err)
 	return metadata.AppendToOutgoingContext(s.t.Context(), rpctypes.TokenFieldNameGRPC, secret)
 }
@@ -132,7 +132,7 @@ func TestPermissionDeniedResponsesRevealNothingAboutUnreadableKeys(t *testing.T)
 	s, r := serve(t, Config{RequireToken: true, MaxAnswerBytes: 100}), rand.New(rand.NewPCG(1, 2))
 	app := s.withToken(&trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{{Prefix: []byte("own"), Right: access.Write}}})
 	write := func(op *trivetpb.Op) {
-		_, err := s.api.proposeOp(soon(t), nil, op)
+		_, err := s.api.validateAndCommit(soon(t), nil, op)
 		require.NoError(t, err)
 	}
 	write(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("expiring"), TtlMs: 3_600_000}}})

@@ -78,7 +78,7 @@ func (s *Server) keepAlive(ctx context.Context, caller *access.Token, ids []int6
 	for i, id := range ids {
 		commands[i] = &trivetpb.Command{Command: &trivetpb.Command_LeaseKeepAlive{LeaseKeepAlive: &trivetpb.LeaseKeepAlive{Lease: uint64(id)}}}
 	}
-	results, err := s.proposeAll(ctx, caller, commands)
+	results, err := s.authorizeAndCommit(ctx, caller, commands)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func TestAWatchCannotResumeAcrossARestore(t *testing.T) {
 			Upload: 1, Size: uint64(file.Len()), UnixMicros: uint64(time.Now().UnixMicro()),
 		}}},
 	} {
-		_, err := s.api.propose(ctx, nil, command)
+		_, err := s.api.commitOrFail(ctx, nil, command)
 		require.NoError(t, err)
 	}
 	_, err = c.Put(ctx, "k/later", "")

@@ -48,7 +48,7 @@ func newDeletionSite() *deletionSite {
 }
 
 func (s *deletionSite) do(op *trivetpb.Op) {
-	_, _ = s.gate.proposeAll(context.Background(), []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: op}}})
+	_, _ = s.gate.commitAndCheckResults(context.Background(), []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: op}}})
 }
 
 // filled puts keys under a prefix, and returns the operation that deletes them.

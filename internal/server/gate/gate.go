@@ -53,8 +53,8 @@ func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	}
 }
 
-// An older member would stop at a command that it does not know, or apply it differently. Gate.Propose
-// therefore proposes a command only once the cluster has reached its feature level.
+// An older member would stop at a command that it does not know, or apply it differently. The Gate therefore
+// proposes a command only once the cluster has reached its feature level.
 
 // NewClusterWait is how long a request waits for a new cluster to reach the newest level, which
 // takes about a second. A cluster counts as new while its clock shows less than this.
@@ -63,18 +63,19 @@ const NewClusterWait = 3 * time.Second
 // levelPause is the polling interval of await.
 const levelPause = 20 * time.Millisecond
 
-// Propose commits and applies commands, and returns a result for each. It rejects those that some
+// CheckLevelAndCommit commits and applies commands, and returns a result for each. It rejects those that some
 // members may not support.
-func (g *Gate) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+func (g *Gate) CheckLevelAndCommit(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	level, what := g.requiredLevel(commands)
 	if p := g.AwaitLevel(ctx, level, what); p != nil {
-		return g.proposeSupported(ctx, commands, p), nil
+		return g.commitOnlySupported(ctx, commands, p), nil
 	}
-	return g.proposeAll(ctx, commands)
+	return g.commitAndCheckResults(ctx, commands)
 }
 
-// proposeAll is like Propose, for commands that all members are known to support.
-func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+// commitAndCheckResults commits commands that all members are known to support. It marks their TTLs first, and
+// afterwards logs range deletions and checks the results that are replays.
+func (g *Gate) commitAndCheckResults(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	var before uint64
 	ranged := slices.ContainsFunc(commands, func(c *trivetpb.Command) bool { return deletesRange(c.GetOp()) })
 	if ranged {
@@ -176,9 +177,9 @@ func upgrading(what string) *trivetpb.Problem {
 	}
 }
 
-// proposeSupported proposes the commands that the cluster's feature level supports, and fails the others with
+// commitOnlySupported commits the commands that the cluster's feature level supports, and fails the others with
 // p. A batch may contain the writes of many callers, and only those that need the higher level should fail.
-func (g *Gate) proposeSupported(ctx context.Context, commands []*trivetpb.Command, p *trivetpb.Problem) []*trivetpb.Result {
+func (g *Gate) commitOnlySupported(ctx context.Context, commands []*trivetpb.Command, p *trivetpb.Problem) []*trivetpb.Result {
 	results := make([]*trivetpb.Result, len(commands))
 	level := g.node.Store().Level()
 	var known []*trivetpb.Command
@@ -196,7 +197,7 @@ func (g *Gate) proposeSupported(ctx context.Context, commands []*trivetpb.Comman
 	if len(known) == 0 {
 		return results
 	}
-	proposed, failed := g.proposeAll(ctx, known)
+	proposed, failed := g.commitAndCheckResults(ctx, known)
 	next := 0
 	for i := range results {
 		switch {

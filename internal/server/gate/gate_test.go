@@ -62,7 +62,7 @@ func TestOnlyTheCommandsOfALaterLevelFailDuringAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, n := newUpgradingGate(NewClusterWait)
 		began := time.Now()
-		results, p := g.Propose(t.Context(), putsOf("a", "new", "b"))
+		results, p := g.CheckLevelAndCommit(t.Context(), putsOf("a", "new", "b"))
 		require.Nil(t, p)
 		require.Zero(t, time.Since(began))
 		require.Equal(t, trivetpb.Code_UPGRADING, results[1].Problem.GetCode())
@@ -72,7 +72,7 @@ func TestOnlyTheCommandsOfALaterLevelFailDuringAnUpgrade(t *testing.T) {
 		require.EqualValues(t, 2, n.state.Stats().Keys)
 
 		n.problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}
-		results, _ = g.Propose(t.Context(), putsOf("new", "a"))
+		results, _ = g.CheckLevelAndCommit(t.Context(), putsOf("new", "a"))
 		require.Equal(t, trivetpb.Code_UPGRADING, results[0].Problem.GetCode())
 		require.Equal(t, trivetpb.Code_NO_LEADER, results[1].Problem.GetCode())
 	})
@@ -82,7 +82,7 @@ func TestACommandOfALaterLevelWaitsForThatLevelInANewCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, n := newUpgradingGate(0)
 		time.AfterFunc(NewClusterWait/2, func() { setLevel(n.state, store.MinLevel+1, 0) })
-		results, p := g.Propose(t.Context(), putsOf("new"))
+		results, p := g.CheckLevelAndCommit(t.Context(), putsOf("new"))
 		require.Nil(t, p)
 		require.Nil(t, results[0].Problem)
 	})

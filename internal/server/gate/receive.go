@@ -120,7 +120,7 @@ func (r *receiver) propose(ctx context.Context) (*trivetpb.Result, *trivetpb.Pro
 func (g *Gate) proposeOp(ctx context.Context, caller *access.Token, op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: op}}}
 	Sign(caller, commands)
-	results, p := g.proposeAll(ctx, commands)
+	results, p := g.commitAndCheckResults(ctx, commands)
 	if p != nil {
 		return nil, p
 	}

@@ -37,7 +37,7 @@ func (a *Audit) ForWrites(node Node, prefixes string) *WriteAudit {
 	return w
 }
 
-// Record logs the writes that were applied, or may have been, given what Gate.Propose returned for the commands.
+// Record logs the writes that were applied, or may have been, given what Gate.CheckLevelAndCommit returned.
 // caller is nil if the request has no token. If the log's handler has a Flush method, Record calls it after the
 // last record, so that the handler need not wait for its output after each one.
 func (w *WriteAudit) Record(ctx context.Context, remote string, caller *access.Token, commands []*trivetpb.Command, results []*trivetpb.Result, p *trivetpb.Problem) {

@@ -34,7 +34,7 @@ type Proposal struct {
 
 // Command is one command of a proposal.
 type Command struct {
-	// Data is the encoded command without its stamp. Queue.Propose reuses its memory once the proposal
+	// Data is the encoded command without its stamp. Queue.EncodeAndCommit reuses its memory once the proposal
 	// completes.
 	Data  []byte
 	Kind  commandKind
@@ -173,8 +173,8 @@ func UnknownResult(detail string) *trivetpb.Result {
 	return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: detail}}
 }
 
-// Propose encodes and queues commands, and waits for their results. See raftnode.Node.Propose.
-func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+// EncodeAndCommit encodes and queues commands, and waits for their results. See raftnode.Node.Propose.
+func (q *Queue) EncodeAndCommit(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	encoded := make([]Command, len(commands))
 	size := 0
 	for _, c := range commands {

@@ -511,9 +511,9 @@ func TestQueueFilledByOneTokenStillAcceptsWritesOfAnother(t *testing.T) {
 	require.Nil(t, problem)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // an accepted command is withdrawn again
-	_, err := d.Propose(ctx, []*trivetpb.Command{{Token: 1}})
+	_, err := d.EncodeAndCommit(ctx, []*trivetpb.Command{{Token: 1}})
 	require.ErrorContains(t, err, "writes are queued")
-	_, err = d.Propose(ctx, []*trivetpb.Command{{Token: 2}})
+	_, err = d.EncodeAndCommit(ctx, []*trivetpb.Command{{Token: 2}})
 	require.NoError(t, err)
 	require.Zero(t, d.bytes.Held("bank"))
 	require.Equal(t, "shop", d.HeavyUsers()[0].Name)

@@ -33,7 +33,7 @@ func TestCommandBuffersAreReusedOnlyAfterTheLastAttempt(t *testing.T) {
 		propose := func(ctx context.Context) <-chan []*trivetpb.Result {
 			done := make(chan []*trivetpb.Result, 1)
 			go func() {
-				results, err := d.Propose(ctx, commands)
+				results, err := d.EncodeAndCommit(ctx, commands)
 				require.NoError(t, err)
 				done <- results
 			}()
