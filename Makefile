@@ -22,7 +22,7 @@ TOOLEXEC = -toolexec 'env GOGC=400 GOMEMLIMIT=1500MiB'
 
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 GO_TEST = $(GO) test $(TOOLEXEC) -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
-LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./internal/server/etcdapi ./cmd/trivet/internal/backup
+LONG_PACKAGES = ./raftnode ./cmd/trivet ./client/internal/blackbox ./client ./httpapi ./store ./internal/server/etcdapi ./cmd/trivet/internal/backup
 
 .DEFAULT_GOAL := help
 
@@ -109,7 +109,7 @@ race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
 	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlapOnly|OlderCopy|DetectsAFork|RolledBackMemberIsRefused|DuplicateClusters|ReadersSeeConsistentState|WatchersMatchTheChangeLog|RestoreRebuildsIndexes' -skip 'DuplicateClusters/TLS' ./raftnode ./raftnode/internal/readindex ./store
-	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
+	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client ./client/internal/blackbox
 	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./internal/server/etcdapi
 
 .PHONY: race

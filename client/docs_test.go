@@ -15,8 +15,8 @@ import (
 func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 	var sources []string
 	for _, file := range []string{
-		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_secured_test.go",
-		"example_bookings_test.go",
+		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go",
+		"internal/blackbox/example_secured_test.go", "internal/blackbox/example_bookings_test.go",
 		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
 		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/main.go",
 	} {
@@ -44,6 +44,23 @@ func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 		}
 	}
 	require.NotZero(t, found)
+}
+
+// Package blackbox tests copies of some recipes, which proves nothing about the pages if a copy differs.
+func TestCopiesOfRecipesMatchTheExamples(t *testing.T) {
+	var sources []string
+	for _, file := range []string{"example_pools_test.go", "example_recipes_test.go"} {
+		source, err := os.ReadFile(file)
+		require.NoError(t, err)
+		sources = append(sources, oneSpace(string(source)))
+	}
+	copies, err := os.ReadFile("internal/blackbox/recipes_test.go")
+	require.NoError(t, err)
+	functions := regexp.MustCompile(`(?ms)^func .*?^}$`).FindAllString(string(copies), -1)
+	require.NotEmpty(t, functions)
+	for _, function := range functions {
+		require.True(t, standsIn(sources, function), "no example has this:\n%s", function)
+	}
 }
 
 // The services are those that make sdk-check runs.

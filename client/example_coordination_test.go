@@ -12,9 +12,10 @@ import (
 
 // A copy of some keys that a watch keeps up to date. Client.Cache does this for you.
 func ExampleClient_Watch() {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -64,9 +65,10 @@ func ExampleClient_Watch() {
 
 // Work that only one instance may do at a time.
 func ExampleClient_Lock() {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -98,9 +100,10 @@ func ExampleClient_Lock() {
 
 // An instance that is registered as long as it keeps its lease alive.
 func ExampleClient_KeepAlive() {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -134,9 +137,10 @@ func ExampleClient_KeepAlive() {
 
 // A write that is applied once, however often it is requested.
 func ExampleWithIdempotencyKey() {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}

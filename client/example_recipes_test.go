@@ -298,8 +298,9 @@ func ExampleClient_Cache() {
 
 // recipe opens a client of an empty cluster.
 func recipe() (context.Context, *client.Client, func()) {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}

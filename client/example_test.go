@@ -11,7 +11,7 @@ import (
 	"trivet/client"
 )
 
-// exampleEndpoints are those of a cluster of three members in this process.
+// exampleEndpoints are those of a cluster of three members that the tests start.
 func exampleEndpoints() []string {
 	urls, err := emptied()
 	if err != nil {
@@ -21,9 +21,10 @@ func exampleEndpoints() []string {
 }
 
 func Example() {
+	urls := exampleEndpoints()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
+	c, err := client.Open(ctx, client.Config{Endpoints: urls})
 	if err != nil {
 		log.Fatal(err)
 	}

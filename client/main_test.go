@@ -1,10 +1,13 @@
 package client_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,29 +16,45 @@ import (
 	"go.uber.org/goleak"
 
 	"trivet/client"
-	"trivet/trivettest"
 )
 
-// shared is one cluster for all tests and examples that inject no faults. Each of them starts with it empty
-// (emptied).
-var shared = sync.OnceValues(func() (*trivettest.Cluster, error) {
-	sharedStarted = true
-	return trivettest.Open()
+// shared returns the endpoints of one cluster for all tests and examples. Each of them starts with it empty
+// (emptied). The cluster runs in a child process, because this package's tests must not import the server; see
+// package blackbox. The first call may have to compile it, so a caller sets its deadline afterwards.
+var shared = sync.OnceValues(func() ([]string, error) {
+	child := exec.Command("go", "run", "trivet/trivettest/internal/childcluster")
+	child.Stderr = os.Stderr
+	stdin, err := child.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	stdout, err := child.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := child.Start(); err != nil {
+		return nil, err
+	}
+	stopShared = func() error { return errors.Join(stdin.Close(), child.Wait()) }
+	line, err := bufio.NewReader(stdout).ReadString('\n')
+	if err != nil {
+		return nil, fmt.Errorf("the shared cluster did not start: %w", err)
+	}
+	return strings.Fields(line), nil
 })
 
-var sharedStarted bool
+// stopShared is nil until the shared cluster's process has started.
+var stopShared func() error
 
 type closingShared struct{ m *testing.M }
 
-// Run closes the shared cluster before goleak checks.
+// Run stops the shared cluster before goleak checks.
 func (c closingShared) Run() int {
 	code := c.m.Run()
-	if sharedStarted {
-		if cluster, err := shared(); err == nil {
-			if err := cluster.Close(); err != nil {
-				fmt.Fprintln(os.Stderr, err)
-				return 1
-			}
+	if stopShared != nil {
+		if err := stopShared(); err != nil {
+			fmt.Fprintln(os.Stderr, "the shared cluster failed:", err)
+			return 1
 		}
 	}
 	return code
@@ -48,11 +67,11 @@ func TestMain(m *testing.M) {
 
 // emptied removes all keys and pools of the shared cluster, and returns its endpoints.
 func emptied() ([]string, error) {
-	cluster, err := shared()
+	urls, err := shared()
 	if err != nil {
 		return nil, err
 	}
-	c, err := client.Open(context.Background(), client.Config{Endpoints: cluster.Endpoints()})
+	c, err := client.Open(context.Background(), client.Config{Endpoints: urls})
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +80,7 @@ func emptied() ([]string, error) {
 		err = errors.Join(err, c.Pool(pool.Name).Delete(context.Background(), true))
 	}
 	_, deleted := c.DeleteRange(context.Background(), client.All())
-	return cluster.Endpoints(), errors.Join(err, deleted, c.Close())
+	return urls, errors.Join(err, deleted, c.Close())
 }
 
 func endpoints(t testing.TB) []string {
@@ -86,22 +105,4 @@ func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-// requireError checks what must hold for every error of a call, and returns the error.
-func requireError(t testing.TB, err error, outcome client.Outcome, kinds ...error) *client.Error {
-	t.Helper()
-	require.Error(t, err)
-	var e *client.Error
-	require.ErrorAs(t, err, &e)
-	require.Equal(t, outcome, e.Outcome, "%v", err)
-	if outcome == client.Unknown {
-		require.ErrorIs(t, err, client.ErrUnknown)
-	} else {
-		require.NotErrorIs(t, err, client.ErrUnknown)
-	}
-	for _, kind := range kinds {
-		require.ErrorIs(t, err, kind)
-	}
-	return e
 }
