@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/levels"
 )
 
 // exactly is the time of a cluster whose clocks all agree.
@@ -33,7 +34,7 @@ func atWall(t testing.TB, s *Store, clockMS uint64, now WallTime, commands ...*t
 
 // withRealTTLs returns a store with a settled and a provisional deadline.
 func withRealTTLs(t *testing.T) *Store {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	atWall(t, s, 0, exactly(1000), realCommand(putFor("settled", 5000)))
 	atWall(t, s, 0, WallTime{}, realCommand(putFor("provisional", 5000)))
 	return s
@@ -51,7 +52,7 @@ func addRealTTLs(t testing.TB, s *Store, n int, now WallTime) {
 }
 
 func TestAMassExpiryIsBoundedAndHidesEveryOverdueKey(t *testing.T) {
-	s, later := storeAt(t, levelRealTime), exactly(100_000)
+	s, later := storeAt(t, levels.RealTime), exactly(100_000)
 	addRealTTLs(t, s, 5000, exactly(1000))
 	item, _, _ := s.Get([]byte("session/998"))
 	results := atWall(t, s, 0, later, opCommand(putOp("other", "")), opCommand(touchOp("session/999")), keepAlive(item.Lease))
@@ -70,7 +71,7 @@ func TestAMassExpiryIsBoundedAndHidesEveryOverdueKey(t *testing.T) {
 }
 
 func TestProvisionalDeadlinesAreSettledInBoundedSteps(t *testing.T) {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	addRealTTLs(t, s, 5000, WallTime{})
 	require.False(t, s.MayBeOverdue(WallTime{}))
 	for s.HasProvisional() {
@@ -82,7 +83,7 @@ func TestProvisionalDeadlinesAreSettledInBoundedSteps(t *testing.T) {
 }
 
 func TestATouchRestartsTheDeadlineOfEveryKeyOfATTL(t *testing.T) {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	atWall(t, s, 0, exactly(1000), realCommand(putFor("a", 5000)))
 	item, _, _ := s.Get([]byte("a"))
 	atWall(t, s, 0, exactly(2000), opCommand(leasePut("b", "", item.Lease)), opCommand(touchOp("a")))
@@ -96,7 +97,7 @@ func TestATouchRestartsTheDeadlineOfEveryKeyOfATTL(t *testing.T) {
 }
 
 func TestAnOverdueKeyGivesUpItsUniqueValue(t *testing.T) {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	fine(t, s, 0, createIndex(indexSpec("id", "user/", true, "/id")))
 	addRealTTLs(t, s, 5000, exactly(1000))
 	atWall(t, s, 0, exactly(2000), realCommand(ttlPut("user/a", `{"id":"1"}`, 60_000)))
@@ -107,7 +108,7 @@ func TestAnOverdueKeyGivesUpItsUniqueValue(t *testing.T) {
 }
 
 func TestACheckDoesNotCountAnOverdueKeyDuringABacklog(t *testing.T) {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	addRealTTLs(t, s, 5000, exactly(1000))
 	atWall(t, s, 0, exactly(2000), realCommand(putFor("user/a", 60_000)))
 	v, err := s.View(0)
@@ -125,7 +126,7 @@ func TestACheckDoesNotCountAnOverdueKeyDuringABacklog(t *testing.T) {
 }
 
 func TestTheTTLsOfQueuesAndPoolsOnlyPause(t *testing.T) {
-	s := storeAt(t, levelRealTime)
+	s := storeAt(t, levels.RealTime)
 	for _, op := range []*trivetpb.Op{
 		enqueueOp("q", "", 5000), enqueueOp("q", "", 0), receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), VisibilityMs: 5000}),
 		putFor("queues/loaded/dead/1", 5000), putFor("pools/p/followers/f", 5000),
@@ -137,7 +138,7 @@ func TestTheTTLsOfQueuesAndPoolsOnlyPause(t *testing.T) {
 }
 
 func TestBelowTheLevelTTLsOnlyPause(t *testing.T) {
-	s, add, both := storeAt(t, levelRealTime-1), addOp("n", 1), putFor("both", 5000)
+	s, add, both := storeAt(t, levels.RealTime-1), addOp("n", 1), putFor("both", 5000)
 	add.GetAdd().TtlMs, both.GetPut().ExpiresAtMs = 5000, 9000
 	refused := addOp("n", 1)
 	refused.GetAdd().TtlMs, refused.GetAdd().Max = 5000, new(int64(0))
@@ -145,7 +146,7 @@ func TestBelowTheLevelTTLsOnlyPause(t *testing.T) {
 	require.Equal(t, trivetpb.Code_BAD_REQUEST, results[3].Problem.GetCode())
 	require.EqualValues(t, 1, s.Stats().Leases)
 
-	apply(t, s, levelEntry(levelRealTime))
+	apply(t, s, levelEntry(levels.RealTime))
 	require.Nil(t, atWall(t, s, 0, exactly(2000), realCommand(touchFor("k", 9000)))[0].Problem)
 	require.False(t, s.MayBeOverdue(exactly(MaxUnixMS)), "a TTL keeps its kind")
 }
@@ -161,7 +162,7 @@ func BenchmarkTTLs(b *testing.B) {
 		{"put with ttl", func(i int) *trivetpb.Op { return putFor(fmt.Sprint("session/", i), 60_000) }},
 		{"touch", func(i int) *trivetpb.Op { return touchOp(fmt.Sprint("session/", i)) }},
 	} {
-		for _, level := range []uint64{levelRealTime - 1, levelRealTime} {
+		for _, level := range []uint64{levels.RealTime - 1, levels.RealTime} {
 			b.Run(fmt.Sprintf("%s/level=%d", kind.name, level), func(b *testing.B) {
 				s, entries := storeAt(b, level), make([]*trivetpb.Entry, keys/perEntry)
 				addRealTTLs(b, s, keys, exactly(1000))

@@ -14,7 +14,7 @@ import (
 
 var definesHeight = regexp.MustCompile(`(?m) T github.com/tidwall/btree\..*\.Height$`)
 
-// See store/sorted.go. Nothing calls a B-tree's Height, so a package defines that method only if the compiler
+// See package btrees. Nothing calls a B-tree's Height, so a package defines that method only if the compiler
 // has generated all methods of an instantiation.
 func TestBTreesAreCompiledOnlyInStore(t *testing.T) {
 	out, err := exec.Command("go", "list", "-export", "-deps", "-f", `{{if and .Module .Module.Main}}{{.ImportPath}} {{.Export}}{{end}}`,
@@ -34,5 +34,8 @@ func TestBTreesAreCompiledOnlyInStore(t *testing.T) {
 			compiledIn = append(compiledIn, pkg)
 		}
 	}
-	assert.Equal(t, []string{"trivet/store"}, compiledIn)
+	require.Contains(t, compiledIn, "trivet/store")
+	for _, pkg := range compiledIn {
+		assert.Regexp(t, `^trivet/store(/internal/(btrees|sessions|tokens|pools))?$`, pkg)
+	}
 }

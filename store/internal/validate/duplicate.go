@@ -3,9 +3,9 @@ package validate
 import (
 	"bytes"
 	"slices"
-	"unsafe"
 
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/cast"
 )
 
 // A revision holds one version per key, so a command may write a key only once. The check is static, and so
@@ -98,11 +98,11 @@ func fewDistinctPuts(ops []*trivetpb.Op) bool {
 func appendWritten(writes []written, op *trivetpb.Op, i int) []written {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
-		return append(writes, written{keyString(op.Put.Key), i})
+		return append(writes, written{cast.String(op.Put.Key), i})
 	case *trivetpb.Op_Patch:
-		return append(writes, written{keyString(op.Patch.Key), i})
+		return append(writes, written{cast.String(op.Patch.Key), i})
 	case *trivetpb.Op_Add:
-		return append(writes, written{keyString(op.Add.Key), i})
+		return append(writes, written{cast.String(op.Add.Key), i})
 	case *trivetpb.Op_Txn:
 		for _, ops := range [...][]*trivetpb.Op{op.Txn.Then, op.Txn.Else} {
 			for _, op := range ops {
@@ -125,9 +125,9 @@ type deleteConflicts struct {
 func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Delete:
-		start, end := keyString(op.Delete.Key), ""
+		start, end := cast.String(op.Delete.Key), ""
 		if op.Delete.Range != nil {
-			start, end = keyString(op.Delete.Range.Start), keyString(op.Delete.Range.End)
+			start, end = cast.String(op.Delete.Range.Start), cast.String(op.Delete.Range.End)
 		}
 		n, _ := slices.BinarySearchFunc(f.writes, start, func(w written, key string) int {
 			if w.key < key {
@@ -159,6 +159,3 @@ func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 	}
 	return -1
 }
-
-// keyString returns b as a string without copying it. The string must not be retained.
-func keyString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
