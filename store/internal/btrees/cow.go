@@ -1,6 +1,9 @@
 package btrees
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // COW is a copy-on-write ordered map that Views share. A copy costs O(1), and serves all Views opened until the
 // next change. A change then copies the nodes that it touches, so values must be replaced, never modified in
@@ -48,4 +51,9 @@ func Freeze[K cmp.Ordered, V any](c *COW[K, V]) {
 	if c.Frozen == nil {
 		c.Frozen = Copy(c.Map)
 	}
+}
+
+// FrozenIsCurrent reports whether the copy for Views, if there is one, has the entries of the map. It visits them all.
+func FrozenIsCurrent[K cmp.Ordered, V comparable](c *COW[K, V]) bool {
+	return c.Frozen == nil || slices.Equal(Of(c.Map).Keys(), Of(c.Frozen).Keys()) && slices.Equal(Of(c.Map).Values(), Of(c.Frozen).Values())
 }

@@ -21,6 +21,11 @@ func (st *State) Remaining(deadlineMS uint64) uint64 {
 	return max(deadlineMS, st.ClockMS) - st.ClockMS
 }
 
+// ValidDeadline reports whether a deadline is at most maxMS after the clock.
+func (st *State) ValidDeadline(deadlineMS, maxMS uint64) bool {
+	return deadlineMS <= After(st.ClockMS, maxMS)
+}
+
 // DeadlineKind is the kind of object that a deadline belongs to. In the heaps, ties go to the lowest kind. That
 // order is part of the state machine, because one command processes only a limited number of deadlines.
 type DeadlineKind uint8
