@@ -21,7 +21,7 @@ import (
 // Config.RequireToken is set, the token bound to its client certificate applies, if any. Tokens are replicated
 // state, so each member looks them up locally.
 //
-//   - A write is authorized when it is applied (store/apitoken.go): every command carries its caller's token ID
+//   - A write is authorized when it is applied (store/apply_permissions.go): every command carries its caller's token ID
 //     (call.propose). It is also checked here, to keep forbidden writes out of the log.
 //   - A read is authorized here (call.may), before it touches the store and again before it responds. See
 //     gate.May.

@@ -15,7 +15,7 @@ import (
 
 // Feature levels
 //
-// The cluster's feature level determines what its state machine may do (store/level.go). Each member reports
+// The cluster's feature level determines what its state machine may do (store/apply_level.go). Each member reports
 // the level that it supports (MemberReply). While the leader supports a higher level than the cluster has, it
 // polls all members, including replicas: when it takes office, and then every second. Once all report a level
 // above the cluster's, it replicates the lowest reported level in a Marker's settings.

@@ -12,7 +12,7 @@ import (
 	"trivet/store"
 )
 
-// To save memory, the store drops a large state before it loads a snapshot or a backup (store/loading.go). This
+// To save memory, the store drops a large state before it loads a snapshot or a backup (store/snapshots_loading.go). This
 // file provides the store's hooks for that, and handles the reads that arrive meanwhile.
 
 const (

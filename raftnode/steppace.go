@@ -9,7 +9,7 @@ import (
 	"trivet/store"
 )
 
-// Background work (store/background.go) is proposed in steps, one log entry each. On an idle cluster it runs at
+// Background work (store/apply_background.go) is proposed in steps, one log entry each. On an idle cluster it runs at
 // full speed. While there are other writes, a step is sized to take about as long to apply as to commit. Writes
 // are thus delayed in proportion to their latency, a follower of half the leader's speed keeps up, and a
 // saturated cluster still makes progress.

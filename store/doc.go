@@ -18,27 +18,27 @@
 //   - Stored bytes are immutable. Returned bytes share that memory and must not be modified.
 //   - Time is the replicated clock in each entry. Its deadlines take effect only in an Expire command;
 //     NextDeadline tells the leader when to propose one. expires_at and run_at follow the Unix time of any
-//     entry instead (dated.go), and a real-time TTL has a deadline of each kind (realtime.go).
+//     entry instead (leases_dated.go), and a real-time TTL has a deadline of each kind (leases_realtime.go).
 //   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
 //     anything.
 //   - Every table is bounded. A full table rejects new requests. Only keys that are marked as evictable are evicted.
 //
 // # Where to read
 //
-//   - State and commands: store.go, apply.go, write.go, then put.go, delete.go, add.go, touch.go, patch.go,
-//     txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
-//   - Queues: queue.go, queueops.go and queuewait.go.
-//   - Indexes: index.go, indexbuild.go, indexread.go, indexstale.go and indexsnapshot.go.
-//   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
-//   - Eviction: evict.go, evictorder.go and evictable.go; lastread.go and readtracker.go for the reads that delay it.
-//   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and dated.go.
-//   - Bounds on work: work.go, background.go and, for old log entries, fixedsteps.go.
-//   - Exactly-once writes: session.go, resultcache.go and identity.go.
-//   - API tokens: apitoken.go.
-//   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.
-//   - Watches: watch.go and package watch.
-//   - Snapshots: snapshot.go, restore.go, restorecommit.go, leftovers.go, lineage.go and hash.go.
-//   - Validation and upgrades: check.go, checkcommand.go, level.go and package validate.
+//   - State and commands: store.go, apply.go, keys_write.go, then keys_put.go, keys_delete.go, keys_add.go, keys_touch.go, keys_patch.go,
+//     keys_txn.go and apply_marker.go. Package keyindex stores the keys, and jsondoc parses documents.
+//   - Queues: queues_queue.go, queues_ops.go and queues_wait.go.
+//   - Indexes: indexes_index.go, indexes_build.go, indexes_read.go, indexes_stale.go and indexes_snapshot.go.
+//   - Reads and history: keys_read.go, keys_view.go, keys_history.go, apply_budget.go, limits_quota.go and limits_prefixquota.go.
+//   - Eviction: limits_evict.go, limits_evictorder.go and limits_evictable.go; limits_lastread.go and limits_readtracker.go for the reads that delay it.
+//   - Leases, locks and expiry: leases_lease.go, leases_lock.go, apply_guard.go, apply_deadlines.go and leases_dated.go.
+//   - Bounds on work: apply_work.go, apply_background.go and, for old log entries, apply_fixedsteps.go.
+//   - Exactly-once writes: sessions/session.go, sessions/resultcache.go and sessions/identity.go.
+//   - API tokens: apply_permissions.go.
+//   - Pools: pools/pool.go, pools/instances.go, pools/keys.go and package partitions.
+//   - Watches: keys_watch.go and package watch.
+//   - Snapshots: snapshots_write.go, snapshots_read.go, snapshots_restorecommit.go, snapshots_leftovers.go, snapshots_lineage.go and apply_hash.go.
+//   - Validation and upgrades: apply_check.go, apply_checkcommand.go, apply_level.go and package validate.
 //
 // # Tests
 //

@@ -355,9 +355,9 @@ func TestPackageHasNoNondeterminism(t *testing.T) {
 		source, err := os.ReadFile(name)
 		require.NoError(t, err)
 		switch name {
-		case "queuewait.go": // this file's state is not replicated
+		case "queues_wait.go": // this file's state is not replicated
 			continue
-		case "index.go", "indexsnapshot.go", "verifypieces.go": // may look up in a map
+		case "indexes_index.go", "indexes_snapshot.go", "snapshots_verifypieces.go": // may look up in a map
 			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes|(p\.)?(known|found)\b)`, string(source))
 			continue
 		}

@@ -1,4 +1,4 @@
-// Package poolkeys decodes the keys in which the state machine publishes a pool (store/poolkeys.go), for the
+// Package poolkeys decodes the keys in which the state machine publishes a pool (store/internal/pools/keys.go), for the
 // programs that route requests to its instances.
 package poolkeys
 

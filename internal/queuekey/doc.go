@@ -11,7 +11,7 @@
 //	queues/NAME/group/ID    the name of the job's group
 //	queues/NAME/error/ID    why the last attempt failed
 //	queues/NAME/unique/ID   the job's unique key
-//	queues/NAME/settings/…  see store/queuesettings.go
+//	queues/NAME/settings/…  see store/queues_settings.go
 //
 // The state machine depends on this package, so any change to its results needs a feature level.
 package queuekey

@@ -7646,7 +7646,7 @@ type Settings struct {
 	QuotaBytes uint64 `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	// capacity is what the voters can hold. A marker without it leaves it unchanged. From level 7.
 	Capacity *Capacity `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
-	// level is the feature level (store/level.go). It never decreases.
+	// level is the feature level (store/apply_level.go). It never decreases.
 	Level         uint64 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

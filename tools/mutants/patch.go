@@ -11,7 +11,7 @@ import (
 
 // A patch file is a sequence of hunks like those of a unified diff, but without line numbers:
 //
-//	@@ store/guard.go
+//	@@ store/apply_guard.go
 //	 a line of context
 //	-a line to remove
 //	+a line to add

@@ -7,14 +7,14 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// The state machine defers the expensive commands of an entry that has used up its work limit (store/work.go).
+// The state machine defers the expensive commands of an entry that has used up its work limit (store/apply_work.go).
 // They wait on the member that their caller is connected to, so that they occupy no forwarded batch. Batches of
 // deferred commands alternate with ordinary batches, and the deferred proposals take turns among themselves. So
 // any other write waits for about one expensive entry, however many commands are deferred.
 //
 // Only the first command of an entry is sure to fit within the limit. So the proposal that has waited longest
 // for its turn goes first, and a batch that made no progress is followed by a batch of one command. If even
-// that command is deferred, it is waiting for the deletion of overdue keys (store/dated.go), which can take
+// that command is deferred, it is waiting for the deletion of overdue keys (store/leases_dated.go), which can take
 // many entries, so its turn ends anyway.
 
 // deferredQueue holds deferred commands. It is used under Queue.mu.

@@ -11,7 +11,7 @@ import (
 //
 // A command with an unknown outcome is retried at the current leader until it has a result or its caller gives
 // up. It is still applied only once, because it has an identity: the state machine caches the result for each
-// identity, and returns it to duplicates (store/resultcache.go).
+// identity, and returns it to duplicates (store/internal/sessions/resultcache.go).
 //
 // If the caller supplies no identity, the member does. It opens a replicated session at its first write, and
 // again after that expires, and stamps each command with the session ID and the next seq. (See Raft

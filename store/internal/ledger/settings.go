@@ -15,7 +15,7 @@ type Settings struct {
 	HistoryMS, HistoryRevisions uint64
 	// QuotaBytes limits Stats.Bytes; 0 for no limit.
 	QuotaBytes uint64
-	// Level is the feature level (store/level.go). It never decreases.
+	// Level is the feature level (store/apply_level.go). It never decreases.
 	Level uint64
 	// Capacity may lower the limits; see Quota and HistoryLimit.
 	Capacity Capacity

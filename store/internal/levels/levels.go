@@ -1,4 +1,4 @@
-// Package levels names the feature level at which each behavior of the state machine begins. store/level.go explains
+// Package levels names the feature level at which each behavior of the state machine begins. store/apply_level.go explains
 // feature levels, and how to add one.
 package levels
 
@@ -6,11 +6,11 @@ import "trivet/internal/trivetpb"
 
 // The first level with each feature. These are part of the state machine and must never change.
 const (
-	// DetailUncounted excludes the text of a cached problem from the state (resultcache.go).
+	// DetailUncounted excludes the text of a cached problem from the state (store/internal/sessions/resultcache.go).
 	DetailUncounted = 2
-	// Bounded limits restores (store/backup.go) and the keys that a command visits (budget.go).
+	// Bounded limits restores (store/snapshots_backup.go) and the keys that a command visits (store/apply_budget.go).
 	Bounded = 2
-	// Shares gives locks their own quota (lockquota.go) and lease limit, and doubles the room
+	// Shares gives locks their own quota (store/leases_lockquota.go) and lease limit, and doubles the room
 	// for idempotency keys.
 	Shares = 2
 	// Continues lets a lock request take over the place of an earlier one (continueWait).
@@ -36,11 +36,11 @@ const (
 	Capacity = 7
 	// Certificates lets a token be bound to a certificate identity.
 	Certificates = 7
-	// CompactDeletes keeps the deletes of the compact revision (compactdeletes.go).
+	// CompactDeletes keeps the deletes of the compact revision (store/keys_compactdeletes.go).
 	CompactDeletes = 7
-	// Undrain adds holds, undrain, and instances that join drained (poolholds.go).
+	// Undrain adds holds, undrain, and instances that join drained (store/internal/pools/holds.go).
 	Undrain = 7
-	// Fair shares resources by the rule of package fair (shares.go), scopes idempotency keys to
+	// Fair shares resources by the rule of package fair (store/limits_shares.go), scopes idempotency keys to
 	// a token name, and gives follower entries an owner.
 	Fair = 7
 
@@ -61,11 +61,11 @@ const (
 	// Documents requires a patch to be an object, counts null as 0 in an increment, compares
 	// fields as times and with IS_NULL, and makes problems locate the failed operation.
 	Documents = 8
-	// PrefixQuotas adds quotas for prefixes (prefixquota.go).
+	// PrefixQuotas adds quotas for prefixes (store/limits_prefixquota.go).
 	PrefixQuotas = 8
-	// RetryAllowance keeps the retries of jobs outside the quota (quota.go).
+	// RetryAllowance keeps the retries of jobs outside the quota (store/limits_quota.go).
 	RetryAllowance = 8
-	// Work defers expensive commands (work.go).
+	// Work defers expensive commands (store/apply_work.go).
 	Work = 8
 
 	// Meter is the first level at which all work is charged, and background work takes turns.
@@ -82,19 +82,19 @@ const (
 	// level would stall every member.
 	CompactKeyed = 9
 	// Leftovers ends the lease of a TTL whenever its last key is removed, and makes a RestoreCommit accept
-	// a file with leftovers (leftovers.go). Members that support only lower levels reject such a file as
+	// a file with leftovers (store/snapshots_leftovers.go). Members that support only lower levels reject such a file as
 	// corrupt.
 	Leftovers = 9
 	// OneState is the first level at which all members drop a large state before they load the next, and
-	// spool a large staged file (loading.go). The admission of restores depends on it, but no result of a
+	// spool a large staged file (store/snapshots_loading.go). The admission of restores depends on it, but no result of a
 	// command does.
 	OneState = 9
 	// Reserve is the first level at which automatic quotas are higher, but are reduced by the memory that
-	// some items need beyond their size (reserve.go).
+	// some items need beyond their size (store/limits_reserve.go).
 	Reserve = 9
 
 	// OneVersion ends the delays of jobs after all deletions of their revision, so that no key has two
-	// versions in it. A RestoreCommit accepts a file whose history has such versions (leftovers.go).
+	// versions in it. A RestoreCommit accepts a file whose history has such versions (store/snapshots_leftovers.go).
 	OneVersion = 10
 	// JobEnds changes three rules for jobs. The ack of a deleted job releases its group. A job that a
 	// transaction both changes and deletes leaves no keys. A dead letter does not expire under a retention that
@@ -113,27 +113,27 @@ const (
 	StrictBuilds = 12
 	// TokenLimit makes the refusal of one token too many final, instead of retryable.
 	TokenLimit = 12
-	// Eviction is the first level with evictable keys (evict.go).
+	// Eviction is the first level with evictable keys (store/limits_evict.go).
 	Eviction = 12
-	// Checks adds comparisons with an observation (observation.go), and the replacement and deletion of jobs by
-	// their unique key (queueunique.go).
+	// Checks adds comparisons with an observation (store/keys_observation.go), and the replacement and deletion of jobs by
+	// their unique key (store/queues_unique.go).
 	Checks = 12
 	// KeptValues charges work for a value that a put or a touch keeps.
 	KeptValues = 12
 
 	// RealTime is the first level at which the TTL of a key can also end in real time.
 	RealTime = 13
-	// Reads evicts by size and time of use, which reports of reads renew (lastread.go). It also meets nested
+	// Reads evicts by size and time of use, which reports of reads renew (store/limits_lastread.go). It also meets nested
 	// quotas from the innermost, and refuses a write before it evicts for it.
 	Reads = 13
 	// Cancel makes the replacement or deletion of a unique key cancel a job in flight, and win over the earlier
-	// operations of its transaction (queuecancel.go).
+	// operations of its transaction (store/queues_cancel.go).
 	Cancel = 13
 	// WholeChecks makes a check cover values and the existence of a next page, and not pay for deleted keys.
 	WholeChecks = 13
 	// SixFields lets an index have six fields instead of four.
 	SixFields = 13
-	// ChildQuotas adds quotas for each child of a prefix (childquota.go), and makes the problem of a full store
+	// ChildQuotas adds quotas for each child of a prefix (store/limits_childquota.go), and makes the problem of a full store
 	// name the command that shows the usage.
 	ChildQuotas = 13
 )

@@ -1,5 +1,5 @@
 // Package statehash has the functions from which every part of the state machine builds its share of the state hash.
-// store/hash.go explains that hash. Their results are part of the state, so nothing here may change.
+// store/apply_hash.go explains that hash. Their results are part of the state, so nothing here may change.
 package statehash
 
 import (

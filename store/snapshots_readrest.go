@@ -1,18 +1,13 @@
 package store
 
 import (
-	"encoding/binary"
 	"slices"
-	"unicode/utf8"
 
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/btrees"
-	"trivet/store/internal/cast"
-	"trivet/store/internal/ledger"
 	"trivet/store/internal/levels"
 	"trivet/store/internal/pools"
 	"trivet/store/internal/sessions"
-	"trivet/store/internal/statehash"
 	"trivet/store/internal/validate"
 )
 
@@ -91,38 +86,6 @@ type nonKeyReader struct {
 	tokens    btrees.Map[uint64, struct{}]
 }
 
-// attach counts a key of a lease, and returns how many it has so far, or 0 if there is no such lease. For a
-// lease in in.ttls, the returned lease has only own set.
-func (in *nonKeyReader) attach(id uint64, key string) (_ lease, keys int) {
-	if ttl := in.ttls.find(id); ttl != nil {
-		ttl.keys++
-		return lease{own: true}, int(ttl.keys)
-	}
-	l, ok := in.rest.leases.Get(id)
-	switch {
-	case !ok:
-		return l, 0
-	case in.keep != keepLeases:
-		l.run.keys.AddLast(key)
-		if l.real() {
-			in.rest.moveRealKey(key, false, id, &l)
-		}
-		return l, l.run.keys.Len()
-	}
-	n, _ := btrees.Of(&in.attached).Get(id)
-	btrees.Of(&in.attached).Set(id, n+1)
-	return l, n + 1
-}
-
-// lockName returns the name under which the reader tracks a lock. To save memory, it is a hash of the real name
-// unless the mode is keepAll.
-func (in *nonKeyReader) lockName(name []byte) string {
-	if in.keep == keepAll || len(name) == 0 {
-		return cast.String(name)
-	}
-	return string(binary.LittleEndian.AppendUint64(nil, statehash.OfText(cast.String(name))))
-}
-
 // addNonKeyRecord adds a record of any section except versions and clocks.
 func (in *snapshotReader) addNonKeyRecord(m *trivetpb.SnapshotRecord) error {
 	if in.format < 2 {
@@ -179,112 +142,6 @@ func (in *snapshotReader) enter(at section) error {
 	}
 	in.section = at
 	return nil
-}
-
-// validTTL reports whether a TTL is allowed at the file's level.
-func (in *nonKeyReader) validTTL(ttlMS uint64) bool {
-	return ledger.CheckTTL(ttlMS, ledger.LongestTTL(in.rest.Settings.Level)) == nil
-}
-
-func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
-	limited := !m.GetOwn() || in.rest.Settings.Level < levels.Data
-	switch {
-	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.Settings.Level < levels.Dated),
-		m.Urgent && (!m.Own || m.Dated || in.rest.Settings.Level < levels.Meter),
-		m.RealMs != 0 && (!m.Own || m.Dated || m.Delay || m.Urgent || in.rest.Settings.Level < levels.RealTime), m.Provisional && m.RealMs == 0:
-		return "a lease has a field that is not known"
-	case m.Id <= in.lastLease || m.Id >= 1<<ledger.IDBits && in.rest.Settings.Level < levels.Etcd: // from levels.Etcd, clients may choose any ID
-		return "a lease's id is not after the one before"
-	case m.RealMs > MaxUnixMS, m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
-		!m.Dated && (!in.validTTL(m.TtlMs) || !in.rest.ValidDeadline(m.DeadlineMs, m.TtlMs)):
-		return "a lease's ttl or deadline"
-	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
-		return "a lease's lock"
-	case len(m.Pool) > 0 && (m.Own || len(m.Lock) > 0 || pools.CheckName(m.Pool) != nil || in.rest.Settings.Level < levels.Pools):
-		return "a lease's pool"
-	case !in.rest.ValidOwner(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.rest.ValidAccount(m.Owner):
-		return "a lease's owner"
-	case limited && int64(in.leases[cast.Bit(len(m.Lock) > 0)]) >= in.rest.Ceiling(ledger.SharedLeases), in.rest.Settings.Level < levels.Shares && in.leaseCount() >= ledger.MaxLeases:
-		return "there are too many leases"
-	}
-	in.lastLease = m.Id
-	in.leases[cast.Bit(len(m.Lock) > 0)] += int(cast.Bit(limited))
-	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: cast.String(m.Lock), pool: cast.String(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, urgent: m.Urgent, owner: m.Owner}
-	l.realMS, l.provisional = m.RealMs, m.Provisional
-	if in.keep == keepLeases && l.own {
-		in.addTTL(m.Id, l)
-		return ""
-	}
-	in.rest.addLease(m.Id, l)
-	if in.keep != keepAll && l.lock != "" {
-		l, _ = in.rest.leases.Get(m.Id)
-		l.lock = in.lockName(m.Lock)
-		in.rest.leases.Set(m.Id, l)
-	}
-	return ""
-}
-
-func (in *nonKeyReader) addLock(m *trivetpb.SnapshotLock) string {
-	if m == nil || validate.HasUnknown(m) || (m.Holder != nil && validate.HasUnknown(m.Holder)) {
-		return "a lock has a field that is not known"
-	}
-	name := cast.String(m.Name)
-	h := m.Holder
-	if h == nil {
-		if len(m.Queue) == 0 || name != in.lastLock || in.lastQueue != waitersPerRecord {
-			return "a lock has no holder"
-		}
-	} else {
-		l, ok := in.rest.leases.Get(h.Lease)
-		switch {
-		case checkLockName(m.Name) != nil || name <= in.lastLock:
-			return "a lock's name is not after the one before"
-		case !ok || l.lock != in.lockName(m.Name) || l.ttlMS != h.TtlMs:
-			return "a lock's lease is not the lock's"
-		case !in.validHolder(h):
-			return "a lock's holder"
-		}
-		in.lastToken = h.Token
-		in.locks++
-		held := lock{token: h.Token, lease: h.Lease, owner: h.Owner}
-		if in.keep == keepAll {
-			in.rest.setLock(name, l.owner, held)
-		} else {
-			in.rest.totals.rest += held.hash(name)
-		}
-	}
-	in.lastLock, in.lastQueue = name, len(m.Queue)
-	for _, w := range m.Queue {
-		switch {
-		case w == nil || w.Waiter == nil || validate.HasUnknown(w) || validate.HasUnknown(w.Waiter):
-			return "one who waits has a field that is not known"
-		case w.Waiter.Token <= in.lastToken:
-			return "one who waits came before the one before him"
-		case w.Waiter.Lease != 0 || !in.validTTL(w.Waiter.TtlMs) || !in.rest.ValidDeadline(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.rest.ValidAccount(w.Account):
-			return "one who waits"
-		case int64(in.waiters) >= in.rest.Ceiling(ledger.SharedWaiters):
-			return "there are too many who wait"
-		}
-		in.waiters++
-		in.lastToken = w.Waiter.Token
-		waits := waiter{lock: name, owner: w.Waiter.Owner, account: w.Account, ttlMS: w.Waiter.TtlMs, deadlineMS: w.DeadlineMs}
-		if in.keep == keepAll {
-			l, _ := in.rest.locks.Get(name)
-			in.rest.addWaiter(name, l, w.Waiter.Token, waits)
-		} else {
-			in.rest.totals.rest += waits.hash(w.Waiter.Token)
-		}
-	}
-	return ""
-}
-
-// validHolder checks a holder's or waiter's owner, and that its token has been issued and is not a duplicate.
-func (in *nonKeyReader) validHolder(h *trivetpb.LockHolder) bool {
-	if h.Token == 0 || h.Token > in.rest.nextToken || len(h.Owner) > MaxOwnerBytes || !utf8.ValidString(h.Owner) {
-		return false
-	}
-	_, taken := btrees.Of(&in.tokens).Set(h.Token, struct{}{})
-	return !taken
 }
 
 func (in *nonKeyReader) addSession(m *trivetpb.SnapshotSession) string {

@@ -18,7 +18,7 @@ import (
 // evicts no more than it adds, which keeps its work in proportion to its size. Background work evicts any other
 // excess, such as after a quota was lowered.
 //
-// evictorder.go chooses the victims, and docs/design/eviction.md gives the reasons.
+// limits_evictorder.go chooses the victims, and docs/design/eviction.md gives the reasons.
 //
 // The constants are part of the state machine and must never change.
 const (

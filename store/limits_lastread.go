@@ -9,7 +9,7 @@ import (
 	"trivet/store/internal/statehash"
 )
 
-// Reads do not pass through the log, so members report them afterwards (readtracker.go). A report sets the last read
+// Reads do not pass through the log, so members report them afterwards (limits_readtracker.go). A report sets the last read
 // of its keys to the current revision, which moves them to the end of the order of eviction. It changes nothing
 // that a client can read.
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the only estimate of a state's memory, dataHeapBytes. The automatic quota adds to it the memory
-// that jobs may need later (reserve.go). heapBytes adds the memory that no quota counts, and decides whether a
+// that jobs may need later (limits_reserve.go). heapBytes adds the memory that no quota counts, and decides whether a
 // restore is admitted and whether a state is dropped before the next is loaded.
 
 // These constants are part of the state machine, and may change only with a feature level.

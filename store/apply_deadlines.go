@@ -57,19 +57,3 @@ func (st *state) nextDeadline() uint64 {
 	}
 	return min(next, st.nextCompaction())
 }
-
-// historySteps is how often per retention period an idle cluster advances its compact revision. A busy cluster
-// advances it with every entry.
-const historySteps = 32
-
-// nextCompaction returns when the oldest retained revision, which must exist, can be compacted. The time is
-// rounded up to a step, so that compacting a busy period takes at most historySteps entries rather than one per
-// millisecond.
-func (st *state) nextCompaction() uint64 {
-	at := ledger.After(st.history.runs[0].clockMS, st.Settings.HistoryMS)
-	step := max(1, st.Settings.HistoryMS/historySteps)
-	if rest := at % step; rest != 0 {
-		at = ledger.After(at, step-rest)
-	}
-	return at
-}

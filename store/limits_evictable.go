@@ -14,8 +14,8 @@ import (
 	"trivet/store/internal/pools"
 )
 
-// This file keeps the order and the totals of evictable keys, and evict.go decides when they are evicted. Both
-// are derived from the keys and their last reads (lastread.go).
+// This file keeps the order and the totals of evictable keys, and limits_evict.go decides when they are evicted. Both
+// are derived from the keys and their last reads (limits_lastread.go).
 
 // sizeClasses is the number of size classes: below 256 bytes, below 1 KiB, and so on in powers of four. The last
 // has no upper bound.

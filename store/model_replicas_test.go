@@ -33,7 +33,7 @@ func newReplicaSet(t *testing.T, eagerWork uint64) *replicaSet {
 func (r *replicaSet) apply(entry *trivetpb.Entry) (file []byte) {
 	t, before := r.t, r.replayed.Stats()
 	want := apply(t, r.replayed, proto.CloneOf(entry))                                             // stores retain parts of their input
-	if before.Settings.Level != levels.QueueControl && r.replayed.Level() != levels.QueueControl { // see leftovers.go
+	if before.Settings.Level != levels.QueueControl && r.replayed.Level() != levels.QueueControl { // see snapshots_leftovers.go
 		require.Empty(t, changedTwice(r.replayed, before.Revision), "a key has two versions in one revision")
 	}
 	wantQueues, _ := r.replayed.Queues("", 100)

@@ -47,3 +47,18 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	}
 	return revision
 }
+
+// Get returns a key's current item, whether it exists, and the current revision. The value must not
+// be modified, and key is not retained. The read counts as a use of an evictable key.
+func (s *Store) Get(key []byte) (Item, bool, uint64) {
+	s.mu.RLock()
+	v := s.state.table.Find(cast.String(key)).Newest()
+	s.tracker.note(cast.String(key), v, s.state.lastReads.Map)
+	revision := s.state.revision
+	s.mu.RUnlock()
+	// No lock is needed, because the fields read here are immutable.
+	if !v.Live() {
+		return Item{}, false, revision
+	}
+	return itemOf(string(key), v), true, revision
+}

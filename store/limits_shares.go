@@ -3,9 +3,26 @@ package store
 import (
 	"iter"
 
+	"trivet/internal/fair"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/btrees"
+	"trivet/store/internal/ledger"
 )
+
+// Usage is how much of a shared resource one token name holds.
+type Usage = fair.Usage
+
+// HeavyUsers returns, for each shared resource that is at least three quarters used, the token names that hold
+// at least an eighth of its limit.
+func (s *Store) HeavyUsers() []Usage {
+	s.mu.rLockNow()
+	defer s.mu.RUnlock()
+	var heavy []Usage
+	for r := range ledger.ResourceCount {
+		heavy = append(heavy, s.state.Shares[r].HeavyUsers(ledger.ResourceNames[r], s.state.Limit(r))...)
+	}
+	return heavy
+}
 
 // Releases yields the commands that free what a token name holds: its sessions and, if leases is set, also its
 // lock waits and its leases, including those of locks, pool instances and follower entries. Idempotency keys

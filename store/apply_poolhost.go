@@ -52,11 +52,6 @@ func (a poolHost) EndLease(id uint64) {
 	a.endLease(id, l)
 }
 
-func (st *state) LeaseTimes(id uint64) (ttlMS, deadlineMS uint64) {
-	l, _ := st.leases.Get(id)
-	return l.ttlMS, l.deadlineMS
-}
-
 // partitionBytes approximates the quota charge of a partition's key.
 const partitionBytes = itemOverheadBytes + 160
 
@@ -91,16 +86,4 @@ func (in *nonKeyReader) ClaimToken(token uint64) bool {
 	}
 	_, taken := btrees.Of(&in.tokens).Set(token, struct{}{})
 	return !taken
-}
-
-func (in *nonKeyReader) BindLease(id uint64, pool string, instance uint64) bool {
-	l, ok := in.rest.leases.Get(id)
-	if !ok || l.pool != pool || l.instance != 0 {
-		return false
-	}
-	in.rest.totals.rest -= l.hash(id)
-	l.instance = instance
-	in.rest.totals.rest += l.hash(id)
-	in.rest.leases.Set(id, l)
-	return true
 }

@@ -14,7 +14,7 @@ import (
 	"trivet/store/internal/statehash"
 )
 
-// A snapshot copies unchanged pieces from the previous file (snapshotpieces.go), and decoding those again would
+// A snapshot copies unchanged pieces from the previous file (snapshots_pieces.go), and decoding those again would
 // cost many times as much as the copy. So the verifier records what each frame added to the reader's running
 // totals, and adds the same amounts when the frame recurs in the next snapshot. It identifies frames by their
 // content, and does not rely on the writer's layout.

@@ -13,7 +13,7 @@ import (
 )
 
 // A real-time TTL has a deadline in Unix time (lease.realMS) in addition to its deadline on the replicated clock,
-// and ends at the first of them. Its keys become overdue as those of a dated lease do (dated.go).
+// and ends at the first of them. Its keys become overdue as those of a dated lease do (leases_dated.go).
 //
 // The deadline counts from WallTime.LatestMS and is compared with WallTime.MajorityMS, so a minority of wrong
 // clocks can only delay it. The deadline on the replicated clock limits that delay.

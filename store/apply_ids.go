@@ -2,7 +2,6 @@ package store
 
 import (
 	"trivet/store/internal/ledger"
-	"trivet/store/internal/levels"
 	"trivet/store/internal/statehash"
 )
 
@@ -15,20 +14,6 @@ func (st *state) GenerateID() uint64 {
 			return id
 		}
 	}
-}
-
-// generateLeaseID is like generateID, except that the delays of jobs get ascending IDs. Leases with the same
-// deadline expire in ID order, so jobs that are due together become ready in commit order.
-func (st *state) generateLeaseID(l *lease) uint64 {
-	const first = 1 << 40 // above the IDs that people type
-	if l.delay && st.Settings.Level >= levels.Groups {
-		for range 4 { // a caller may have chosen a long run of these IDs
-			if id, ok := st.tryID(first + st.nextID); ok {
-				return id
-			}
-		}
-	}
-	return st.GenerateID()
 }
 
 // tryID advances the ID counter, truncates n to an ID, and reports whether that is free.

@@ -5,7 +5,6 @@ import (
 
 	"trivet/internal/sizing"
 	"trivet/internal/trivetpb"
-	"trivet/store/internal/btrees"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/ledger"
 	"trivet/store/internal/levels"
@@ -162,33 +161,6 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.pools.CopyFrom(&in.rest.pools)
 	st.sessions.TakeKeys(&in.rest.sessions)
 	return st, nil
-}
-
-// moveLeases gives st the leases that outlast a restore, with deadlines on its clock. It reuses their memory,
-// because every key may have one.
-func (in *snapshotReader) moveLeases(st *state) {
-	st.leases, in.rest.leases = in.rest.leases, st.leases
-	for class := range st.Dues {
-		st.Dues[class].Of = in.rest.Dues[class].Of[:0]
-	}
-	st.dates.Of = in.rest.dates.Of[:0]
-	st.real, st.totals.realKeys = in.rest.real, in.rest.totals.realKeys
-	for i := 0; i < st.leases.Len(); {
-		id, l, _ := btrees.Of(st.leases.Map).GetAt(i)
-		if l.holds() {
-			st.leases.Remove(id)
-			continue
-		}
-		leftMS := l.ttlMS
-		if l.own && st.Settings.Level >= levels.Restore {
-			leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
-		}
-		if !l.dated {
-			l.deadlineMS = ledger.After(st.ClockMS, leftMS)
-		}
-		st.scheduleLease(id, l)
-		i++
-	}
 }
 
 // checkBounds checks what was read so far against in.bounds. in.rest has no keys, so until the end of the file

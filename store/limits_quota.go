@@ -2,7 +2,7 @@ package store
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/ledger"
@@ -62,7 +62,7 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 // key and one TTL per job.
 //
 // Charging for it at the enqueue would reject backlogs that fit at lower levels, so only the reserve
-// (reserve.go) accounts for it in advance.
+// (limits_reserve.go) accounts for it in advance.
 func (st *state) retryAllowance(t totals) uint64 {
 	r, undelayed := t.retries, t
 	if r.tried == 0 || st.Settings.Level < levels.RetryAllowance {
@@ -77,7 +77,7 @@ func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowan
 
 // overQuotas checks the quotas of the prefixes and of the store. A transaction may fit only once the index
 // entries of the keys that it deleted are removed. They are removed in doubling steps until it fits, so the
-// time is proportional to what the transaction adds. After that, evictable keys give way (evict.go).
+// time is proportional to what the transaction adds. After that, evictable keys give way (limits_evict.go).
 func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 	if a.totals.evictables > 0 {
 		if p := a.fitShare(); p != nil {
@@ -127,14 +127,14 @@ func drainsQueue(op *trivetpb.Op) bool {
 	return op.GetReceive() != nil || op.GetJob().GetAction() == trivetpb.JobOp_NACK
 }
 
-// endingOrphans returns the number of leases that endOrphans would end now.
-func (a *applier) endingOrphans() (n int) {
-	ending := slices.Clone(a.orphans)
-	slices.Sort(ending)
-	for _, id := range slices.Compact(ending) {
-		if l, ok := a.leases.Get(id); ok && l.run.keys.Len() == 0 {
-			n++
-		}
+// quotaCause returns a suffix for a QUOTA_EXCEEDED message that names what limits the quota. It returns "" if
+// the configured quota is the limit.
+func (st *state) quotaCause(t totals) string {
+	switch s := &st.Settings; {
+	case st.quota(t) < s.Quota():
+		return fmt.Sprintf(", limited by the memory of the voters, of which jobs, TTLs and large values reserve %d bytes: delete keys, or provide more", st.reserve(t))
+	case s.Quota() != s.QuotaBytes:
+		return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
 	}
-	return n
+	return ""
 }

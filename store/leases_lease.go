@@ -19,7 +19,7 @@ type lease struct {
 	// deadlineMS is when the lease becomes due. It stays valid until an entry expires it: time alone never
 	// changes the state.
 	deadlineMS uint64
-	// realMS is the Unix time at which a real-time TTL ends, or 0 for any other lease (realtime.go).
+	// realMS is the Unix time at which a real-time TTL ends, or 0 for any other lease (leases_realtime.go).
 	realMS uint64
 	// lock names the lock that this lease holds, if any.
 	lock string
@@ -268,4 +268,23 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 		a.poolWriter().InstanceEnded(l.pool, l.instance)
 	}
 	return uint64(len(keys))
+}
+
+// generateLeaseID is like generateID, except that the delays of jobs get ascending IDs. Leases with the same
+// deadline expire in ID order, so jobs that are due together become ready in commit order.
+func (st *state) generateLeaseID(l *lease) uint64 {
+	const first = 1 << 40 // above the IDs that people type
+	if l.delay && st.Settings.Level >= levels.Groups {
+		for range 4 { // a caller may have chosen a long run of these IDs
+			if id, ok := st.tryID(first + st.nextID); ok {
+				return id
+			}
+		}
+	}
+	return st.GenerateID()
+}
+
+func (st *state) LeaseTimes(id uint64) (ttlMS, deadlineMS uint64) {
+	l, _ := st.leases.Get(id)
+	return l.ttlMS, l.deadlineMS
 }

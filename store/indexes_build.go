@@ -217,3 +217,22 @@ func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	}
 	return checkIndexName(spec.Name)
 }
+
+// mayCreateIndex rejects the name of an existing index that the caller may not manage. It also limits the
+// caller to half of the index slots that are not taken by indexes of others.
+func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
+	if i, exists := findIndex(a.indexes, name); exists {
+		return a.Caller.Index(a.indexes[i].spec)
+	}
+	own, free := 0, MaxIndexes-len(a.indexes)
+	for _, x := range a.indexes {
+		if a.Caller.Index(x.spec) == nil {
+			own++
+		}
+	}
+	if own >= free {
+		return trivetpb.Problemf(trivetpb.Code_INDEX_CONFLICT,
+			"the token manages %d indexes, and the cluster has room for only %d more: drop an unused index, or ask an admin", own, free)
+	}
+	return nil
+}

@@ -14,7 +14,7 @@ import (
 	"trivet/store/internal/statehash"
 )
 
-// readTracker collects the reads that this member should report (lastread.go). None of it is replicated, so its
+// readTracker collects the reads that this member should report (limits_lastread.go). None of it is replicated, so its
 // rules need no feature level, and a read that it misses can only cost a hit.
 //
 // A cache is the evictable keys of the innermost prefix quota that covers them, or of none. Its reads are tracked

@@ -8,7 +8,7 @@ import (
 )
 
 // A job with a unique key can be replaced or deleted by that key while it waits: for its first attempt, or for a
-// retry. A job in flight is canceled instead (queuecancel.go), and a dead letter stays as the record of a failure.
+// retry. A job in flight is canceled instead (queues_cancel.go), and a dead letter stays as the record of a failure.
 
 // uniqueJobs indexes a queue's jobs by their unique key, except for dead letters. The zero value is empty.
 type uniqueJobs struct {

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"slices"
+
 	"trivet/internal/access"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
@@ -143,4 +145,16 @@ func (a *applier) ungrant() {
 		a.dropLease(id, l)
 	}
 	a.granted, a.orphans = a.granted[:0], a.orphans[:0]
+}
+
+// endingOrphans returns the number of leases that endOrphans would end now.
+func (a *applier) endingOrphans() (n int) {
+	ending := slices.Clone(a.orphans)
+	slices.Sort(ending)
+	for _, id := range slices.Compact(ending) {
+		if l, ok := a.leases.Get(id); ok && l.run.keys.Len() == 0 {
+			n++
+		}
+	}
+	return n
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/keyindex"
+	"trivet/store/internal/ledger"
 )
 
 // One entry cuts at most cutBase changes, plus cutPerChange for each that it adds. A backlog, such as after a
@@ -225,4 +226,20 @@ func (st *state) dropDeleted(c *keyindex.Chain, v *keyindex.Version) {
 		st.removeTombstone(c)
 		st.removeChain(c)
 	}
+}
+
+// historySteps is how often per retention period an idle cluster advances its compact revision. A busy cluster
+// advances it with every entry.
+const historySteps = 32
+
+// nextCompaction returns when the oldest retained revision, which must exist, can be compacted. The time is
+// rounded up to a step, so that compacting a busy period takes at most historySteps entries rather than one per
+// millisecond.
+func (st *state) nextCompaction() uint64 {
+	at := ledger.After(st.history.runs[0].clockMS, st.Settings.HistoryMS)
+	step := max(1, st.Settings.HistoryMS/historySteps)
+	if rest := at % step; rest != 0 {
+		at = ledger.After(at, step-rest)
+	}
+	return at
 }

@@ -17,7 +17,7 @@ import (
 // chunk was acknowledged.
 //
 // From levels.Restore on, if the current state is large, the file is only verified here, and the command loads it
-// (loading.go).
+// (snapshots_loading.go).
 type prepared struct {
 	of *upload
 	// level and quota are the settings under which the file was decoded.
@@ -91,7 +91,7 @@ func (a *applier) failEntry(err error) *trivetpb.Problem {
 //   - The next fencing token exceeds all that either state has issued.
 //   - The current API tokens stay, so that an old file cannot change permissions.
 //   - If the command carries the Unix time, a file from another history also makes the revision and the fencing
-//     tokens jump (lineage.go).
+//     tokens jump (snapshots_lineage.go).
 func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *trivetpb.Problem {
 	u := a.upload
 	if u == nil || u.id != c.Upload {

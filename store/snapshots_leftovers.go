@@ -1,7 +1,5 @@
 package store
 
-import "trivet/store/internal/btrees"
-
 // A leftover is an irregularity that the state machine can produce, and that does no harm:
 //
 //   - The lease of a TTL has no key. Below levels.Leftovers, it survives if settleJobs deletes its key
@@ -18,19 +16,4 @@ import "trivet/store/internal/btrees"
 func (in *nonKeyReader) refusesLeftover(level uint64) bool {
 	in.leftoversLevel = max(in.leftoversLevel, level)
 	return in.commitLevel != nil && *in.commitLevel < level
-}
-
-// dropEmptyTTLs removes the leases of TTLs that have no key.
-func (st *state) dropEmptyTTLs() {
-	var empty []uint64 // collected first, because dropLease changes the map
-	btrees.Of(st.leases.Map).Scan(func(id uint64, l lease) bool {
-		if l.own && l.run.keys.Len() == 0 {
-			empty = append(empty, id)
-		}
-		return true
-	})
-	for _, id := range empty {
-		l, _ := st.leases.Get(id)
-		st.dropLease(id, l)
-	}
 }

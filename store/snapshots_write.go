@@ -28,7 +28,7 @@ import (
 // format is a uint32 and checksum a uint64, little endian. The checksum is the xxhash64 of everything before
 // it. CRC-32C would catch every short burst, but misses one in 2^32 other errors, where xxhash64 misses one in
 // 2^64. Neither detects tampering, but a user who may restore a snapshot can already write any data. zstd's own
-// checksum is off. The records may span several zstd frames (snapshotpieces.go); earlier releases also wrote
+// checksum is off. The records may span several zstd frames (snapshots_pieces.go); earlier releases also wrote
 // raw blocks.
 //
 // A record is a SnapshotRecord, preceded by its length as a uvarint. The order is:
@@ -282,4 +282,24 @@ func (w *recordWriter) flush() error {
 		w.buf = w.buf[:0]
 	}
 	return w.err
+}
+
+// writeRest writes the records between the clocks and the footer.
+func (v *View) writeRest(out *recordWriter) {
+	v.writeLocks(out)
+	out.writeAll(v.rest.pools.Records)
+	out.writeAll(v.rest.sessions.Records)
+	if u := v.rest.upload; u != nil {
+		for i := 0; i < u.chunkCount() && out.err == nil; i++ {
+			c, err := u.chunkAt(i)
+			if err != nil {
+				out.err = err
+				break
+			}
+			out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Upload{Upload: &trivetpb.SnapshotUpload{
+				Upload: u.id, Offset: c.offset, Data: c.data, DeadlineMs: u.deadlineMS,
+			}}})
+		}
+	}
+	out.writeAll(v.rest.apiTokens.Records)
 }
