@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"slices"
 
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/ledger"
@@ -45,43 +44,21 @@ func (a *applier) steps() (steps []step) {
 	if a.hasOverdue() {
 		steps = append(steps, a.expireDatedUntil)
 	}
-	if a.hasProvisional() && a.wallTime().known() {
+	if a.leases.hasProvisional() && a.wallTime().known() {
 		steps = append(steps, a.settleUntil)
 	}
-	if a.stale.Len() > 0 {
+	if a.indexes.hasStale() {
 		steps = append(steps, a.sweepStale)
 	}
-	if a.retaining.Len() > 0 {
+	if a.queues.hasSteps() {
 		steps = append(steps, a.applyRetentionsUntil)
 	}
-	if a.hasExcess() {
-		steps = append(steps, a.evictExcess)
-	}
-	for i := range a.quotas {
-		if q := &a.quotas[i]; q.Counting() {
-			steps = append(steps, func(until uint64) { a.countUntil(q, until) })
-		}
-	}
-	for _, q := range a.childQuotas {
-		if q.Counting() {
-			steps = append(steps, func(until uint64) { a.countChildren(q, until) })
-		}
-		if q.unswept != "" {
-			steps = append(steps, func(until uint64) { a.sweepChildren(q, until) })
-		}
-	}
-	for _, x := range a.indexes {
-		if x.building() {
-			steps = append(steps, func(until uint64) { a.buildUntil(x, until) })
-		}
-	}
-	return steps
+	return a.appendBuildSteps(a.appendLimitSteps(steps))
 }
 
 // hasSteps reports whether there is background work other than processing deadlines.
 func (st *state) hasSteps() bool {
-	return st.stale.Len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil || st.hasExcess() ||
-		slices.ContainsFunc(st.childQuotas, (*childQuota).hasSteps)
+	return st.indexes.hasStale() || st.queues.hasSteps() || st.indexes.building() != nil || st.hasLimitSteps()
 }
 
 func (a *applier) classesDue() (n int) {
@@ -120,14 +97,13 @@ func (a *applier) end(d ledger.Due) (keys int) {
 	a.meter(deadlineWork)
 	switch d.Kind {
 	case ledger.DueWaiter:
-		w, _ := a.waiters.Get(d.ID)
-		a.leaveQueue(d.ID, w)
+		a.leaveQueue(d.ID)
 	case ledger.DueSession:
 		a.sessions.Expire(d.ID)
 	case ledger.DueKeyed:
 		a.sessions.ExpireKey()
 	case ledger.DueUpload:
-		a.upload = nil
+		a.snapshots.discardUpload()
 	case ledger.DueAPIToken:
 		_ = a.endAPIToken(d.ID, new(trivetpb.Result))
 		a.commitChanges()
@@ -135,20 +111,4 @@ func (a *applier) end(d ledger.Due) (keys int) {
 		return a.poolWriter().Due(d.ID)
 	}
 	return 0
-}
-
-// expireLease ends a lease, and returns the number of its keys. The expiry gets a revision of its own, so a
-// watcher sees the keys of one lease deleted together, whatever else was due. If the lease implements an
-// outdated retention of a dead letter, expireLease rewrites that key instead (replaceOutdatedRetention).
-func (a *applier) expireLease(id uint64) int {
-	a.meter(deadlineWork)
-	l, _ := a.leases.Get(id)
-	if a.replaceOutdatedRetention(l) {
-		return 1
-	}
-	a.expiring = true
-	keys := a.endLease(id, l)
-	a.expiring = false
-	a.commitChanges()
-	return int(keys)
 }

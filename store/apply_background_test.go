@@ -59,8 +59,8 @@ func TestBackgroundBacklogDoesNotStarveOtherKindsOfWork(t *testing.T) {
 	const backlog, work, clockMS = 3000, 1 << 14, IdempotencyMS + 5000
 	hasKey := func(s *Store, key string) bool { _, ok, _ := s.Get([]byte(key)); return ok }
 	indexIsReady := func(s *Store, name string) bool {
-		i, _ := findIndex(s.state.indexes, name)
-		return !s.state.indexes[i].building()
+		i, _ := findIndex(s.state.indexes.all, name)
+		return !s.state.indexes.all[i].building()
 	}
 	documents := func(t *testing.T, s *Store, prefix string, n int) {
 		fillStore(t, s, n, func(i int) *trivetpb.Op { return putOp(fmt.Sprint(prefix, i), taggedDocument(i, 1)) })
@@ -81,13 +81,13 @@ func TestBackgroundBacklogDoesNotStarveOtherKindsOfWork(t *testing.T) {
 				do(t, s, receiveOp(&trivetpb.ReceiveOp{Queue: []byte(name), Limit: 100, VisibilityMs: ttlMS}))
 			}
 		}, func(s *Store, name string) bool {
-			q, _ := btrees.Of(&s.state.queues).Get(name)
+			q, _ := btrees.Of(&s.state.queues.byName).Get(name)
 			return q.keys[partTaken] == 0
 		}},
 		"delays": {func(t *testing.T, s *Store, name string, n int, ttlMS uint64) {
 			fillStore(t, s, n, func(int) *trivetpb.Op { return enqueueOp(name, "", ttlMS) })
 		}, func(s *Store, name string) bool {
-			q, _ := btrees.Of(&s.state.queues).Get(name)
+			q, _ := btrees.Of(&s.state.queues.byName).Get(name)
 			return q.keys[partDelayed] == 0
 		}},
 		"granted leases": {func(t *testing.T, s *Store, name string, n int, ttlMS uint64) {
@@ -113,7 +113,7 @@ func TestBackgroundBacklogDoesNotStarveOtherKindsOfWork(t *testing.T) {
 			apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec(name, name, false, "/a"))}})
 			documents(t, s, name, n)
 			do(t, s, deleteRangeOp(name, name+"~"))
-		}, func(s *Store, _ string) bool { return s.state.stale.Len() == 0 }},
+		}, func(s *Store, _ string) bool { return s.state.indexes.stale.Len() == 0 }},
 	}
 	for slow, large := range sources {
 		t.Run(slow, func(t *testing.T) {

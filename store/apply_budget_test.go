@@ -187,9 +187,9 @@ func TestScanLimitIsTheSameOnAllMembers(t *testing.T) {
 		onAll(func() *trivetpb.Entry { return entryOf(1, putOp("z", "")) })
 	}
 	onAll(func() *trivetpb.Entry { return entryOf(1, deleteRangeOp("key05", "key06")) }) // and is retained
-	require.Greater(t, members["live"].state.tree.Len(), keys/2, "most are still to be cut")
+	require.Greater(t, members["live"].state.keys.tree.Len(), keys/2, "most are still to be cut")
 	members["restored"] = restored(t, members["live"])
-	require.Less(t, members["restored"].state.tree.Len(), keys/2)
+	require.Less(t, members["restored"].state.keys.tree.Len(), keys/2)
 
 	in := func(start, end string) *trivetpb.KeyRange {
 		return &trivetpb.KeyRange{Start: []byte(start), End: []byte(end)}
@@ -251,8 +251,8 @@ func TestScanLimitIsTheSameOnAllMembers(t *testing.T) {
 	}
 	onAll(func() *trivetpb.Entry { return entryOf(1, putOp("z", "")) })
 	for name, s := range members {
-		require.EqualValues(t, s.Stats().Keys, s.state.tree.Len()-s.state.tombstones.Len(), name)
-		require.Less(t, s.state.tombstones.Len(), 10, name)
+		require.EqualValues(t, s.Stats().Keys, s.state.keys.tree.Len()-s.state.keys.tombstones.Len(), name)
+		require.Less(t, s.state.keys.tombstones.Len(), 10, name)
 	}
 }
 

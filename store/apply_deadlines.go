@@ -33,8 +33,8 @@ func (st *state) earliestAmong(include func(ledger.DeadlineClass) bool) ledger.D
 	if at := st.sessions.NextKeyDeadline(); at < next.DeadlineMS && include(ledger.ClassRetries) {
 		next = ledger.Due{DeadlineMS: at, Kind: ledger.DueKeyed, Class: ledger.ClassRetries}
 	}
-	if u := st.upload; u != nil && u.deadlineMS < next.DeadlineMS && include(ledger.ClassHolders) {
-		next = ledger.Due{DeadlineMS: u.deadlineMS, Kind: ledger.DueUpload, Class: ledger.ClassHolders}
+	if at := st.snapshots.uploadDeadline(); at < next.DeadlineMS && include(ledger.ClassHolders) {
+		next = ledger.Due{DeadlineMS: at, Kind: ledger.DueUpload, Class: ledger.ClassHolders}
 	}
 	return next
 }
@@ -49,11 +49,8 @@ func (st *state) nextDeadline() uint64 {
 		return 0 // due at once; the leader limits how often it proposes Expire
 	}
 	next := st.earliest().DeadlineMS
-	if st.canCut() {
+	if st.keys.canCut() {
 		next = min(next, ledger.After(st.ClockMS, cutPauseMS))
-	}
-	if len(st.history.runs) == 0 {
-		return next
 	}
 	return min(next, st.nextCompaction())
 }

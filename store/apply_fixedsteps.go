@@ -22,18 +22,15 @@ const (
 
 	// countStepKeys is the number of existing keys that one command counts for a new quota.
 	countStepKeys = 4096
-	// datedPerEntry limits the keys that an entry expires before its commands, and datedWork their work.
-	datedPerEntry = 512
-	datedWork     = EntryWork / 2
 )
 
 // expireFixed continues the first quota count and the first index build, and then processes the deadlines that
 // have passed, earliest first.
 func (a *applier) expireFixed(buildKeys uint32) {
-	if q := a.quotas.counting(); q != nil {
+	if q := a.limits.counting(); q != nil {
 		a.countFixed(q)
 	}
-	if x := a.building(); x != nil {
+	if x := a.indexes.building(); x != nil {
 		a.buildStep(x, afterKeys(int(min(cmp.Or(buildKeys, buildStepKeys), buildStepKeys))))
 	}
 	deleted := 0
@@ -42,7 +39,7 @@ func (a *applier) expireFixed(buildKeys uint32) {
 		if !next.IsDue(a.ClockMS) {
 			return
 		}
-		if l, _ := a.leases.Get(next.ID); next.Kind == ledger.DueLease && ended > 0 && deleted+l.run.keys.Len() > maxExpiredKeys {
+		if l, _ := a.leases.get(next.ID); next.Kind == ledger.DueLease && ended > 0 && deleted+l.run.keys.Len() > maxExpiredKeys {
 			return
 		}
 		if deleted += a.end(next); next.Kind == ledger.DuePool && deleted > maxExpiredKeys {
@@ -56,12 +53,6 @@ func (a *applier) countFixed(q *PrefixQuota) {
 	a.countUntil(q, start+countStepKeys) // a key costs one unit
 }
 
-func (a *applier) expireDatedFixed() {
-	for keys := 0; keys < datedPerEntry && a.budget.work < datedWork && a.nextDate() <= a.unixMS; {
-		keys += max(1, a.expireLease(a.dates.Of[0].ID))
-	}
-}
-
 // limitArrayEntries adds the index entries for array elements of a key that a range delete removes to the
 // command's total, and fails beyond maxDeletedArrayEntries. It does nothing from levels.Meter on.
 func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
@@ -69,8 +60,8 @@ func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
 		return nil
 	}
 	old := a.oldSource(c.Newest())
-	for _, x := range a.indexes {
-		if x.each >= 0 && x.covers(c.Key()) {
+	for x := range a.indexes.covering(c.Key()) {
+		if x.each >= 0 {
 			a.rangedEntries += x.countEntries(old.held(x, c).values)
 		}
 	}

@@ -83,13 +83,8 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 // sessions, cached results, indexes, the upload, and the ID and token counters, among others. It is 0 if there
 // are none, so the state hash then matches that of releases without them.
 func (st *state) restHash() uint64 {
-	rest := st.totals.rest + st.apiTokens.Hash() + st.pools.Hash() + st.sessions.Hash() + st.lineage.hash() + st.Settings.Capacity.Hash() + st.quotas.hash() + st.childQuotas.hash()
-	for _, x := range st.indexes {
-		rest += x.hash()
-	}
-	if st.upload != nil {
-		rest += st.upload.hash()
-	}
+	rest := st.totals.rest + st.indexes.hash() + st.limits.hash() + st.snapshots.hash() +
+		st.apiTokens.Hash() + st.sessions.Hash() + st.pools.Hash() + st.lineage.hash() + st.Settings.Capacity.Hash()
 	if st.seed|st.nextID|st.nextToken != 0 {
 		rest += statehash.Mix(statehash.Counters, st.seed, st.nextID, st.nextToken)
 	}

@@ -5,7 +5,7 @@ import (
 	"trivet/store/internal/statehash"
 )
 
-// generateID returns an unused ID for a lease or session. It runs SplitMix64 (Steele, Lea and Flood, "Fast
+// GenerateID returns an unused ID for a lease or session. It runs SplitMix64 (Steele, Lea and Flood, "Fast
 // splittable pseudorandom number generators") from the cluster's seed. IDs are thus deterministic, yet unlikely
 // to be valid in another cluster, even one restored from the same backup.
 func (st *state) GenerateID() uint64 {
@@ -20,6 +20,6 @@ func (st *state) GenerateID() uint64 {
 func (st *state) tryID(n uint64) (id uint64, free bool) {
 	st.nextID++
 	id = n & (1<<ledger.IDBits - 1)
-	_, lease := st.leases.Get(id)
+	_, lease := st.leases.get(id)
 	return id, id != 0 && !lease && !st.sessions.Has(id)
 }

@@ -59,8 +59,8 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 	case *trivetpb.Command_IndexCreate:
 		return a.mayCreateIndex(c.IndexCreate.Name)
 	case *trivetpb.Command_IndexDrop:
-		if i, exists := findIndex(a.indexes, c.IndexDrop.Name); exists {
-			return a.Caller.Index(a.indexes[i].spec)
+		if x := a.indexes.find(c.IndexDrop.Name); x != nil {
+			return a.Caller.Index(x.spec)
 		}
 	}
 	return nil

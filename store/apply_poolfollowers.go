@@ -45,8 +45,8 @@ func (a *applier) checkFollower(op *trivetpb.Op) *trivetpb.Problem {
 	if !a.Caller.OnlyFollows(key) {
 		return nil
 	}
-	old := a.table.Find(cast.String(key)).Newest()
-	l, _ := a.leases.Get(leaseOf(old))
+	old := a.keys.find(cast.String(key)).Newest()
+	l, _ := a.leases.get(leaseOf(old))
 	put := op.GetPut()
 	switch {
 	case old.Live() && !(l.own && a.Caller.Owns(l.owner)):
@@ -88,11 +88,11 @@ func (a *applier) endFollowersOf(name string) {
 	for _, pool := range a.pools.Names() {
 		a.meter(keyWork)
 		prefix := pools.Prefix + pool + "/followers/"
-		a.tree.Ascend(prefix, func(c *keyindex.Chain) bool {
+		a.keys.ascend(prefix, func(c *keyindex.Chain) bool {
 			if !strings.HasPrefix(c.Key(), prefix) {
 				return false
 			}
-			if l, ok := a.leases.Get(leaseOf(c.Newest())); ok {
+			if l, ok := a.leases.get(leaseOf(c.Newest())); ok {
 				if a.meter(keyWork); l.own && l.owner == name {
 					entries = append(entries, c)
 				}
@@ -121,7 +121,7 @@ func (a *applier) roomForFollower(put *trivetpb.PutOp) *trivetpb.Problem {
 	size := uint64(len(put.Key)+len(put.Value)) + itemOverheadBytes
 	r := a.reading()
 	r.scan(PrefixRange([]byte(pools.Prefix+string(pool)+"/followers/")), false, func(c *keyindex.Chain, v *keyindex.Version) bool {
-		if l, _ := a.leases.Get(v.Lease()); l.owner == a.Caller.Name && c.Key() != cast.String(put.Key) {
+		if l, _ := a.leases.get(v.Lease()); l.owner == a.Caller.Name && c.Key() != cast.String(put.Key) {
 			size += itemBytes(c.Key(), v)
 		}
 		return true

@@ -14,7 +14,7 @@ type poolHost struct{ *applier }
 
 func (a *applier) poolWriter() pools.Writer { return pools.Writer{Table: &a.pools, Host: poolHost{a}} }
 
-func (a poolHost) Exists(key string) bool { return a.table.Find(key).Newest().Live() }
+func (a poolHost) Exists(key string) bool { return a.keys.find(key).Newest().Live() }
 func (a poolHost) Commit()                { a.commitChanges() }
 func (a poolHost) Meter(work uint64)      { a.meter(work) }
 
@@ -31,7 +31,7 @@ func (a poolHost) NextToken() uint64 {
 func (a poolHost) RoomForPartitions(present, added int) *trivetpb.Problem {
 	// Unowned partitions have no keys yet. Check their space now, because writing those keys later cannot fail.
 	if quota := a.quota(a.totals); quota != 0 && a.unevictable()+uint64(present+added)*partitionBytes > quota {
-		return a.deferIfStale("", trivetpb.Problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", added, a.charged(a.totals), quota))
+		return a.indexes.deferIfStale("", trivetpb.Problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", added, a.charged(a.totals), quota))
 	}
 	return nil
 }
@@ -43,12 +43,12 @@ func (a poolHost) GrantLease(pool string, instance, ttlMS uint64) uint64 {
 }
 
 func (a poolHost) RenewLease(id uint64) {
-	l, _ := a.leases.Get(id)
+	l, _ := a.leases.get(id)
 	a.renew(id, l)
 }
 
 func (a poolHost) EndLease(id uint64) {
-	l, _ := a.leases.Get(id)
+	l, _ := a.leases.get(id)
 	a.endLease(id, l)
 }
 
@@ -57,7 +57,7 @@ const partitionBytes = itemOverheadBytes + 160
 
 // PublishKey writes a key, or deletes it if value is nil. It skips writes that would change nothing.
 func (a poolHost) PublishKey(key string, value []byte, lease uint64) {
-	c := a.table.Find(key)
+	c := a.keys.find(key)
 	old := c.Newest()
 	switch {
 	case value == nil:

@@ -92,7 +92,7 @@ func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 func (a *applier) neverDeferred(c *trivetpb.Command) bool {
 	switch c.Command.(type) {
 	case *trivetpb.Command_LeaseKeepAlive:
-		l, _ := a.leases.Get(c.GetLeaseKeepAlive().GetLease())
+		l, _ := a.leases.get(c.GetLeaseKeepAlive().GetLease())
 		return l.renewsCheaply()
 	case *trivetpb.Command_LockKeepAlive, *trivetpb.Command_SessionKeepAlive,
 		*trivetpb.Command_SessionOpen, *trivetpb.Command_SessionClose, *trivetpb.Command_Marker, *trivetpb.Command_Expire:

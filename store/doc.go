@@ -23,22 +23,39 @@
 //     anything.
 //   - Every table is bounded. A full table rejects new requests. Only keys that are marked as evictable are evicted.
 //
-// # Where to read
+// # Rooms
 //
-//   - State and commands: store.go, apply.go, keys_write.go, then keys_put.go, keys_delete.go, keys_add.go, keys_touch.go, keys_patch.go,
-//     keys_txn.go and apply_marker.go. Package keyindex stores the keys, and jsondoc parses documents.
-//   - Queues: queues_queue.go, queues_ops.go and queues_wait.go.
-//   - Indexes: indexes_index.go, indexes_build.go, indexes_read.go, indexes_stale.go and indexes_snapshot.go.
-//   - Reads and history: keys_read.go, keys_view.go, keys_history.go, apply_budget.go, limits_quota.go and limits_prefixquota.go.
-//   - Eviction: limits_evict.go, limits_evictorder.go and limits_evictable.go; limits_lastread.go and limits_readtracker.go for the reads that delay it.
-//   - Leases, locks and expiry: leases_lease.go, leases_lock.go, apply_guard.go, apply_deadlines.go and leases_dated.go.
-//   - Bounds on work: apply_work.go, apply_background.go and, for old log entries, apply_fixedsteps.go.
-//   - Exactly-once writes: sessions/session.go, sessions/resultcache.go and sessions/identity.go.
-//   - API tokens: apply_permissions.go.
-//   - Pools: pools/pool.go, pools/instances.go, pools/keys.go and package partitions.
-//   - Watches: keys_watch.go and package watch.
-//   - Snapshots: snapshots_write.go, snapshots_read.go, snapshots_restorecommit.go, snapshots_leftovers.go, snapshots_lineage.go and apply_hash.go.
-//   - Validation and upgrades: apply_check.go, apply_checkcommand.go, apply_level.go and package validate.
+// The name of a file begins with its room. Each room but the first has one struct in the state, which is declared in
+// the file that bears only the room's name. Other rooms call its methods, and internal/arch lists the few functions
+// that use its fields. These rooms are one package because they share one write, one undo and one quota.
+//
+//   - apply: the order of a command's steps, validation, permissions, feature levels, the state hash, and the bounds
+//     on work. Every room may use the fields of its applier, which describe the current entry and command.
+//   - keys: operations, transactions, reads, Views, history and watches.
+//   - leases: leases, the TTLs and dates of keys, and locks.
+//   - queues: jobs, which are stored as keys.
+//   - indexes: their entries, builds and queries.
+//   - limits: quotas, eviction, and the estimate of memory.
+//   - snapshots: the file, its verification, and restores. A room writes and checks its own records.
+//
+// Three more rooms need no undo, and are packages under internal: tokens, sessions and pools. None of them imports
+// another. They keep their deadlines and their shares of common resources in package ledger.
+//
+// # A put
+//
+// applier.command takes a put through the rooms in this order:
+//
+//  1. tokens finds the caller (findCaller), and sessions returns the cached result if this is a retry (Lookup).
+//  2. leases expires the key if it is overdue (expireOverdueKeysOf).
+//  3. apply checks the permission, the guards and the command itself (try).
+//  4. keys checks the precondition (put). pools refuses a key that it maintains (Reserved), and leases grants the
+//     lease of a TTL (leaseFor).
+//  5. keys stores the new version (writeMarked), and tells leases (moveLease), limits (chargeQuotas and
+//     trackEvictable), indexes (reindex) and queues (jobKeyChanged).
+//  6. queues makes the writes that follow from it (settleJobs). indexes checks uniqueness (violatesIndex), and limits
+//     checks the quotas and evicts (overQuotas).
+//  7. If a step has failed, keys reverts the changes in every room (undo).
+//  8. sessions caches the result (Keep), and keys makes the changes a revision (commitChanges).
 //
 // # Tests
 //

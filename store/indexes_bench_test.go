@@ -91,10 +91,10 @@ func BenchmarkIndexBuild(b *testing.B) {
 			start := threadTime()
 			for b.Loop() {
 				apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(spec)}})
-				for s.state.building() != nil {
+				for s.state.indexes.building() != nil {
 					apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 				}
-				if count := s.state.indexes[0].count; count != benchOrders {
+				if count := s.state.indexes.all[0].count; count != benchOrders {
 					b.Fatalf("the index has %d entries", count)
 				}
 				apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{dropIndex(spec.Name)}})

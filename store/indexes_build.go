@@ -32,18 +32,18 @@ func findIndex(indexes []*index, name string) (int, bool) {
 // on few keys is enforced at once. Expire commands run the other steps, and also the first if stale documents
 // remain under the index's prefix.
 func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result) *trivetpb.Problem {
-	i, exists := findIndex(a.indexes, spec.Name)
-	a.frozenIndexes = nil
-	x, all, changed := newIndex(proto.CloneOf(spec)), slices.Clone(a.indexes), true
+	i, exists := findIndex(a.indexes.all, spec.Name)
+	a.indexes.frozen = nil
+	x, all, changed := newIndex(proto.CloneOf(spec)), slices.Clone(a.indexes.all), true
 	switch {
-	case !exists, a.indexes[i].state == trivetpb.SnapshotIndex_FAILED && a.Settings.Level >= levels.StrictBuilds:
+	case !exists, a.indexes.all[i].state == trivetpb.SnapshotIndex_FAILED && a.Settings.Level >= levels.StrictBuilds:
 		all = slices.Replace(all, i, i+int(cast.Bit(exists)), x)
 		if p := checkIndexCount(all); p != nil {
 			return p
 		}
-	case !a.indexes[i].equal(x.indexDefinition):
+	case !a.indexes.all[i].equal(x.indexDefinition):
 		return trivetpb.Problemf(trivetpb.Code_INDEX_CONFLICT, "index %q exists with another definition: create the new one under another name, and move the queries to it", spec.Name)
-	case a.indexes[i].state == trivetpb.SnapshotIndex_FAILED && a.Settings.Level >= levels.IndexOptions:
+	case a.indexes.all[i].state == trivetpb.SnapshotIndex_FAILED && a.Settings.Level >= levels.IndexOptions:
 		all[i] = x
 	default:
 		changed = false
@@ -51,8 +51,8 @@ func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result)
 	if changed && !a.sweepForSmallIndex(x.prefix) {
 		return trivetpb.NewDeferral()
 	}
-	a.indexes = all
-	if _, stale := firstStale(a.stale.Map, x.prefix); changed && !stale {
+	a.indexes.all = all
+	if _, stale := firstStale(a.indexes.stale.Map, x.prefix); changed && !stale {
 		a.buildStep(x, afterKeys(buildStepKeys))
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: changed}}
@@ -67,10 +67,10 @@ func usesIndexOptions(c *trivetpb.Command) bool {
 }
 
 func (a *applier) dropIndex(name string, result *trivetpb.Result) {
-	i, exists := findIndex(a.indexes, name)
+	i, exists := findIndex(a.indexes.all, name)
 	if exists {
-		a.uncharge(a.indexes[i])
-		a.indexes, a.frozenIndexes = slices.Delete(a.indexes, i, i+1), nil
+		a.uncharge(a.indexes.all[i])
+		a.indexes.all, a.indexes.frozen = slices.Delete(a.indexes.all, i, i+1), nil
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: exists}}
 }
@@ -79,12 +79,12 @@ func (a *applier) dropIndex(name string, result *trivetpb.Result) {
 func (s *Store) Building() bool {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	return s.state.building() != nil
+	return s.state.indexes.building() != nil
 }
 
 // building returns the first index that is being built, or nil.
-func (st *state) building() *index {
-	for _, x := range st.indexes {
+func (room *indexRoom) building() *index {
+	for _, x := range room.all {
 		if x.building() {
 			return x
 		}
@@ -102,6 +102,16 @@ func afterKeys(limit int) stepEnd {
 	}
 }
 
+// appendBuildSteps appends a background step for each index that is being built.
+func (a *applier) appendBuildSteps(steps []step) []step {
+	for _, x := range a.indexes.all {
+		if x.building() {
+			steps = append(steps, func(until uint64) { a.buildUntil(x, until) })
+		}
+	}
+	return steps
+}
+
 // buildUntil is the background step of a build.
 func (a *applier) buildUntil(x *index, work uint64) {
 	if a.removeStaleUnder(x.prefix, work) {
@@ -112,9 +122,9 @@ func (a *applier) buildUntil(x *index, work uint64) {
 // buildStep indexes the next keys after the cursor. It counts only live keys, because members differ
 // in how many tombstones they still hold. A key with several entries counts once for each.
 func (a *applier) buildStep(x *index, ends stepEnd) {
-	x.frozen, a.frozenIndexes = nil, nil
+	x.frozen, a.indexes.frozen = nil, nil
 	keys, bytes, done := 0, 0, true
-	a.tree.Ascend(max(x.prefix, x.cursor+"\x00"), func(c *keyindex.Chain) bool {
+	a.keys.ascend(max(x.prefix, x.cursor+"\x00"), func(c *keyindex.Chain) bool {
 		v := c.Newest()
 		if !strings.HasPrefix(c.Key(), x.prefix) {
 			return false
@@ -133,8 +143,8 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		a.budget.charge(indexWork * entries)
 		maybeDuplicate := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
-		full := quota != 0 && a.unevictable() > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
-		if full && a.stale.Len() > 0 { // removing the stale documents may free enough space, so retry this key later
+		full := quota != 0 && a.unevictable() > max(quota, before) || a.limits.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
+		if full && a.indexes.stale.Len() > 0 { // removing the stale documents may free enough space, so retry this key later
 			a.setEntries(x, c, held, indexed{})
 			done = false
 			return false
@@ -221,11 +231,11 @@ func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 // mayCreateIndex rejects the name of an existing index that the caller may not manage. It also limits the
 // caller to half of the index slots that are not taken by indexes of others.
 func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
-	if i, exists := findIndex(a.indexes, name); exists {
-		return a.Caller.Index(a.indexes[i].spec)
+	if x := a.indexes.find(name); x != nil {
+		return a.Caller.Index(x.spec)
 	}
-	own, free := 0, MaxIndexes-len(a.indexes)
-	for _, x := range a.indexes {
+	own, free := 0, MaxIndexes-len(a.indexes.all)
+	for _, x := range a.indexes.all {
 		if a.Caller.Index(x.spec) == nil {
 			own++
 		}

@@ -86,7 +86,7 @@ func (t *indexTotals) charge(level uint64) uint64 {
 // chargeIndexes recomputes the indexes' share of the quota.
 func (st *state) chargeIndexes() {
 	st.totals.indexBytes = 0
-	for _, x := range st.indexes {
+	for _, x := range st.indexes.all {
 		st.totals.indexBytes += x.charge(st.Settings.Level)
 	}
 }
@@ -160,7 +160,7 @@ func (a *applier) newSource(v *keyindex.Version) indexSource {
 }
 
 func (a *applier) oldSource(v *keyindex.Version) indexSource {
-	return indexSource{version: v, document: &a.oldDocument, budget: a.budget}
+	return indexSource{version: v, document: &a.indexes.oldDocument, budget: a.budget}
 }
 
 // add counts a key, or uncounts it if sign is -1.
@@ -190,11 +190,7 @@ func (def *indexDefinition) entryBytes(key string, held indexed) uint64 {
 // uncharge removes all entries of an index from the quotas.
 func (st *state) uncharge(x *index) {
 	st.totals.indexBytes -= x.charge(st.Settings.Level)
-	for i := range st.quotas {
-		st.quotas[i].UsedBytes -= x.quotaBytes[st.quotas[i].Prefix]
-	}
-	clear(x.quotaBytes)
-	st.childQuotas.recountWithout(x)
+	st.limits.unchargeIndex(x)
 }
 
 // setEntries replaces what an index holds for a key. If it returns false, no other key has any of the new
@@ -205,8 +201,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (mayb
 	x.add(x.indexDefinition, c.Key(), new, +1)
 	added := x.charge(st.Settings.Level) - before // wraps around if the charge shrinks
 	st.totals.indexBytes += added
-	st.quotas.chargeEntries(x, c.Key(), added)
-	st.chargeChildEntries(c.Key(), added)
+	st.limits.chargeEntries(x, c.Key(), added)
 	for values := range x.entriesIn(old.values) {
 		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}
@@ -218,7 +213,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (mayb
 	} else if old.cached {
 		delete(x.cached, c)
 	}
-	x.frozen, st.frozenIndexes = nil, nil
+	x.frozen, st.indexes.frozen = nil, nil
 	return maybeDuplicate
 }
 
@@ -233,27 +228,27 @@ type indexChange struct {
 	encodedTwice bool
 }
 
-// indexSet has a bit for each position in state.indexes, of which there are at most MaxIndexes.
+// indexSet has a bit for each position in indexRoom.all, of which there are at most MaxIndexes.
 type indexSet uint64
 
 func (s indexSet) has(i int) bool { return s>>i&1 != 0 }
 
 // reindex updates the indexes after the live version v became the key's newest.
 func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
-	if len(a.indexes) == 0 {
+	if len(a.indexes.all) == 0 {
 		return
 	}
 	old, new := a.oldSource(v.Prev()), a.newSource(v)
 	var inner *jsondoc.Document
 	unwrap := a.Settings.Level >= levels.EncodedTwice
-	for i, x := range a.indexes {
+	for i, x := range a.indexes.all {
 		if !x.covers(c.Key()) {
 			continue
 		}
 		if !new.charged && v.Prev().Live() && string(v.Prev().Bytes()) == string(v.Bytes()) {
 			return
 		}
-		if a.unaffected.has(i) && old.large() == new.large() {
+		if a.indexes.unaffected.has(i) && old.large() == new.large() {
 			// Work is part of the state machine, so it is charged as if the values had been compared.
 			if new.charge(x); !old.large() {
 				old.charge(x)
@@ -275,20 +270,20 @@ func (a *applier) changeEntries(change indexChange) {
 	if x := change.index; change.old != change.new || change.encodedTwice {
 		a.budget.charge(indexWork * max(1, x.countEntries(change.old.values), x.countEntries(change.new.values)))
 		if a.setEntries(x, change.chain, change.old, change.new) && x.spec.Unique {
-			a.maybeDuplicate = true
+			a.indexes.maybeDuplicate = true
 		}
-		a.indexChanges = append(a.indexChanges, change)
+		a.indexes.changes = append(a.indexes.changes, change)
 	}
 }
 
 func (a *applier) undoIndexChanges() {
-	for _, change := range slices.Backward(a.indexChanges) {
+	for _, change := range slices.Backward(a.indexes.changes) {
 		a.setEntries(change.index, change.chain, change.new, change.old)
 	}
-	for _, d := range a.removedStale {
-		a.stale.Set(d.chain.Key(), d)
+	for _, d := range a.indexes.removedStale {
+		a.indexes.stale.Set(d.chain.Key(), d)
 	}
-	a.indexChanges, a.erased, a.removedStale = a.indexChanges[:0], a.erased[:0], a.removedStale[:0]
+	a.indexes.changes, a.indexes.erased, a.indexes.removedStale = a.indexes.changes[:0], a.indexes.erased[:0], a.indexes.removedStale[:0]
 }
 
 // holders returns the first two live keys that have an entry with these values.
@@ -321,11 +316,30 @@ func (x *index) violation(held indexed, maybeDuplicate bool) trivetpb.Code {
 	return trivetpb.Code_OK
 }
 
+// duplicates yields the keys that share a value of a unique index that the current command has written.
+func (room *indexRoom) duplicates(yield func(*keyindex.Chain) bool) {
+	for _, change := range room.changes {
+		x := change.index
+		if x.violation(change.new, room.maybeDuplicate) != trivetpb.Code_NOT_UNIQUE {
+			continue
+		}
+		for values := range x.entriesIn(change.new.values) {
+			// Two holders suffice: with more, the command's own writes conflict with each other.
+			holders, n := x.holders(values)
+			for _, holder := range holders[:n] {
+				if !yield(holder) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // violatesIndex checks the unique and strict indexes at the end of a command, so that a transaction can swap
 // two values. The problem does not name the other key, which the caller may not be allowed to read.
-func (a *applier) violatesIndex() *trivetpb.Problem {
-	for _, change := range a.indexChanges {
-		if reason := change.index.violation(change.new, a.maybeDuplicate); reason != trivetpb.Code_OK || change.encodedTwice {
+func (room *indexRoom) violatesIndex() *trivetpb.Problem {
+	for _, change := range room.changes {
+		if reason := change.index.violation(change.new, room.maybeDuplicate); reason != trivetpb.Code_OK || change.encodedTwice {
 			kind, name, why := "strict", change.index.spec.Name, indexFailures[reason]
 			if change.index.spec.Unique {
 				kind = "unique"
@@ -349,20 +363,31 @@ var indexFailures = map[trivetpb.Code]string{
 	trivetpb.Code_QUOTA_EXCEEDED: "the index does not fit in the quota",
 }
 
-// freezeIndexes makes the copies that the next Views share.
-func (st *state) freezeIndexes() {
-	if st.frozenIndexes != nil {
-		return
+// entryBytesOf returns the size of a live key's index entries.
+func (a *applier) entryBytesOf(c *keyindex.Chain) (bytes uint64) {
+	source := a.oldSource(c.Newest())
+	for x := range a.indexes.covering(c.Key()) {
+		held := source.held(x, c)
+		a.meter(x.countEntries(held.values))
+		bytes += x.entryBytes(c.Key(), held)
 	}
-	st.frozenIndexes = make([]*index, len(st.indexes))
-	for i, x := range st.indexes {
-		if x.frozen == nil {
-			x.frozen = &index{indexDefinition: x.indexDefinition, indexStatus: x.indexStatus, entries: indextree.New()}
-			// Nothing reads the entries during a build. Sharing them would make it copy its pages again for every View.
-			if !x.building() {
-				x.frozen.entries = x.entries.Copy()
-			}
-		}
-		st.frozenIndexes[i] = x.frozen
+	return bytes
+}
+
+func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
+	source := a.oldSource(c.Newest())
+	for x := range a.indexes.covering(c.Key()) {
+		held := source.held(x, c)
+		a.meter(x.countEntries(held.values))
+		bytes := x.entryBytes(c.Key(), held)
+		q.UsedBytes += bytes
+		x.quotaBytes[q.Prefix] += bytes
+	}
+}
+
+// forgetEntries discards each index's record of the bytes that it adds to the prefix's quota.
+func (room *indexRoom) forgetEntries(prefix string) {
+	for _, x := range room.all {
+		delete(x.quotaBytes, prefix)
 	}
 }

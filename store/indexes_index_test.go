@@ -52,26 +52,26 @@ func queryKeys(t testing.TB, v *View, name string, q IndexQuery) (keys []string)
 // requireDerivedSound compares the indexes, queues and TTL count with a rebuild.
 func requireDerivedSound(t require.TestingT, st *state) {
 	again := newState()
-	again.tree, again.table, again.Settings = st.tree, st.table, st.Settings
-	again.quotas = slices.Clone(st.quotas)
-	for _, x := range st.indexes {
+	again.keys.tree, again.keys.table, again.Settings = st.keys.tree, st.keys.table, st.Settings
+	again.limits.quotas = slices.Clone(st.limits.quotas)
+	for _, x := range st.indexes.all {
 		rebuilt := newIndex(x.spec)
 		var d jsondoc.Document
-		st.tree.Scan(func(c *keyindex.Chain) bool {
+		st.keys.tree.Scan(func(c *keyindex.Chain) bool {
 			if v := c.Newest(); v.Live() && x.covers(c.Key()) {
 				source := indexSource{version: v, document: &d}
 				again.setEntries(rebuilt, c, indexed{}, source.compute(x))
 			}
 			return true
 		})
-		btrees.Of(st.stale.Map).Scan(func(key string, stale staleDocument) bool {
+		btrees.Of(st.indexes.stale.Map).Scan(func(key string, stale staleDocument) bool {
 			if x.covers(key) {
 				source := indexSource{version: stale.version, document: &d}
 				again.setEntries(rebuilt, stale.chain, indexed{}, source.compute(x))
 			}
 			return true
 		})
-		for _, q := range st.quotas {
+		for _, q := range st.limits.quotas {
 			require.Equal(t, rebuilt.quotaBytes[q.Prefix], x.quotaBytes[q.Prefix], "index %q in the quota of %q", x.spec.Name, q.Prefix)
 		}
 		require.Equal(t, rebuilt.indexTotals, x.indexTotals)
@@ -82,13 +82,13 @@ func requireDerivedSound(t require.TestingT, st *state) {
 		require.True(t, same && maps.Equal(rebuilt.cached, x.cached), x.spec.Name)
 		require.True(t, x.frozen == nil || x.frozen.indexStatus == x.indexStatus)
 	}
-	btrees.Of(st.leases.Map).Scan(func(_ uint64, l lease) bool { again.totals.ttls += int(cast.Bit(l.own)); return true })
+	btrees.Of(st.leases.byID.Map).Scan(func(_ uint64, l lease) bool { again.totals.ttls += int(cast.Bit(l.own)); return true })
 	require.Equal(t, []uint64{again.totals.indexBytes, uint64(again.totals.ttls)}, []uint64{st.totals.indexBytes, uint64(st.totals.ttls)})
 	again.loadQueues()
-	require.Equal(t, btrees.Of(&again.queues).Len(), btrees.Of(&st.queues).Len())
-	require.Equal(t, fmt.Sprint(again.retaining.All()), fmt.Sprint(st.retaining.All()))
-	btrees.Of(&again.queues).Scan(func(name string, want *queue) bool {
-		q, _ := btrees.Of(&st.queues).Get(name)
+	require.Equal(t, btrees.Of(&again.queues.byName).Len(), btrees.Of(&st.queues.byName).Len())
+	require.Equal(t, fmt.Sprint(again.queues.retaining.All()), fmt.Sprint(st.queues.retaining.All()))
+	btrees.Of(&again.queues.byName).Scan(func(name string, want *queue) bool {
+		q, _ := btrees.Of(&st.queues.byName).Get(name)
 		require.Equal(t, want.keys, q.keys)
 		require.Equal(t, want.dump(), q.dump(), name)
 		return true
@@ -208,7 +208,7 @@ func TestIndexPrefixCountAndQuotaLimitsAreEnforced(t *testing.T) {
 // The state hash covers the record, but only a rebuild shows that the record matches the documents.
 func TestASnapshotWithAWrongIndexIsCorrupt(t *testing.T) {
 	s := fullData(t)
-	s.state.indexes[0].checksum++
+	s.state.indexes.all[0].checksum++
 	file := snapshotOf(t, s).Bytes()
 	require.ErrorContains(t, New().Restore(bytes.NewReader(file)), `index "all" does not match`)
 	_, err := VerifySnapshot(bytes.NewReader(file))
@@ -240,7 +240,7 @@ func BenchmarkIndexedRestore(b *testing.B) {
 	}
 	b.Run("plain", measure)
 	apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec("email", "users/", false, "/email"))}})
-	for s.state.building() != nil {
+	for s.state.indexes.building() != nil {
 		apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 	}
 	b.Run("indexed", measure)

@@ -22,7 +22,7 @@ func TestOpenViewKeepsItsIndexedKeysFromBeingGarbageCollected(t *testing.T) {
 		do(t, s, putOp(keys[i], fmt.Sprintf(`{"v":"%03d"}`, i)))
 	}
 	s = restored(t, s)
-	v, chain := view(t, s, 0), weak.Make(s.state.table.Find(keys[100]))
+	v, chain := view(t, s, 0), weak.Make(s.state.keys.table.Find(keys[100]))
 	compact := func() {
 		fine(t, s, 0, &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{Revision: s.Revision()}}})
 	}

@@ -372,8 +372,8 @@ func TestEachIndexedArrayElementCountsTowardWorkLimits(t *testing.T) {
 	small := expire()
 	small.GetExpire().BuildKeys = 100
 	fine(t, s, 0, small)
-	require.EqualValues(t, 16+2, s.state.indexes[0].documents)
-	for s.state.building() != nil {
+	require.EqualValues(t, 16+2, s.state.indexes.all[0].documents)
+	for s.state.indexes.building() != nil {
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 	}
 	require.EqualValues(t, maxDeletedArrayEntries, apply(t, s, entryOf(0, deleteRangeOp("a/", "a0")))[0].Problem.GetLimit())

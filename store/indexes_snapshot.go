@@ -5,12 +5,15 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/cespare/xxhash/v2"
+
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/levels"
+	"trivet/store/internal/statehash"
 	"trivet/store/internal/validate"
 )
 
@@ -46,7 +49,7 @@ func (in *nonKeyReader) addIndex(m *trivetpb.SnapshotIndex) string {
 		return "an index has an unknown field"
 	case checkIndexSpec(m.Spec) != nil:
 		return "an index has an invalid definition"
-	case len(st.indexes) > 0 && m.Spec.Name <= st.indexes[len(st.indexes)-1].spec.Name:
+	case len(st.indexes.all) > 0 && m.Spec.Name <= st.indexes.all[len(st.indexes.all)-1].spec.Name:
 		return "the indexes are not sorted by name"
 	case m.State < 0 || m.State > trivetpb.SnapshotIndex_FAILED, (m.State == trivetpb.SnapshotIndex_FAILED) != (m.Failure != trivetpb.Code_OK),
 		len(m.Cursor) > MaxKeyBytes, m.State != trivetpb.SnapshotIndex_READY && !waiting && !strings.HasPrefix(cast.String(m.Cursor), cast.String(m.Spec.Prefix)):
@@ -54,8 +57,8 @@ func (in *nonKeyReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	}
 	x := newIndex(m.Spec)
 	x.indexStatus = indexStatus{m.State, cast.String(m.Cursor), m.Failure, indexTotals{recordedTotals: recordedTotals{m.Entries, m.Skipped, m.Bytes, m.Checksum}}}
-	st.indexes, in.indexLoads = append(st.indexes, x), append(in.indexLoads, indexLoad{foundBytes: map[string]uint64{}, restoredBytes: map[string]uint64{}})
-	if checkIndexCount(st.indexes) != nil {
+	st.indexes.all, in.indexLoads = append(st.indexes.all, x), append(in.indexLoads, indexLoad{foundBytes: map[string]uint64{}, restoredBytes: map[string]uint64{}})
+	if checkIndexCount(st.indexes.all) != nil {
 		return "there are too many indexes"
 	}
 	return ""
@@ -121,12 +124,12 @@ func (in *nonKeyReader) addEntries(k loadedKey) (bytes uint64) {
 	if !in.keepsEntries() {
 		source.scratch = &in.values
 	}
-	for i, x := range in.rest.indexes {
+	for i, x := range in.rest.indexes.all {
 		if !x.covers(k.chain.Key()) {
 			continue
 		}
 		load, held := &in.indexLoads[i], source.compute(x)
-		load.chargeQuotas(in.rest.quotas, x, k, held)
+		load.chargeQuotas(in.rest.limits.quotas, x, k, held)
 		in.countChildEntries(x, k, held)
 		if k.dropped {
 			load.dropped.add(x.indexDefinition, k.chain.Key(), held, +1)
@@ -166,14 +169,14 @@ func (in *nonKeyReader) verifyIndexes() error {
 	for _, k := range in.backlog.stale {
 		in.addEntries(loadedKey{hit: k})
 	}
-	for i, x := range in.rest.indexes {
+	for i, x := range in.rest.indexes.all {
 		k, d := in.indexLoads[i].kept, in.indexLoads[i].dropped
 		if x.recordedTotals != (recordedTotals{k.count + d.count, k.skipped + d.skipped, k.bytes + d.bytes, k.checksum + d.checksum}) {
 			return corruptf("index %q does not match the documents", x.spec.Name)
 		}
 		x.packedBytes = k.packedBytes + d.packedBytes
 		load := &in.indexLoads[i]
-		for j, q := range in.rest.quotas {
+		for j, q := range in.foundQuotas {
 			in.foundQuotas[j].UsedBytes += load.foundBytes[q.Prefix]
 			in.restoredQuotas[j].UsedBytes += load.restoredBytes[q.Prefix]
 		}
@@ -190,15 +193,41 @@ const indexSorters = 2
 
 // loadIndexes moves the verified indexes into st, with the entries of the keys that were kept.
 func (in *nonKeyReader) loadIndexes(st *state) {
-	st.indexes = in.rest.indexes
+	st.indexes.all = in.rest.indexes.all
 	var sorting sync.WaitGroup
-	for first := range min(indexSorters, len(st.indexes)) {
+	for first := range min(indexSorters, len(st.indexes.all)) {
 		sorting.Go(func() {
-			for i := first; i < len(st.indexes); i += indexSorters {
-				st.indexes[i].indexTotals, st.indexes[i].entries = in.indexLoads[i].kept, in.indexLoads[i].entries.Tree()
+			for i := first; i < len(st.indexes.all); i += indexSorters {
+				st.indexes.all[i].indexTotals, st.indexes.all[i].entries = in.indexLoads[i].kept, in.indexLoads[i].entries.Tree()
 			}
 		})
 	}
 	sorting.Wait()
 	st.chargeIndexes()
+}
+
+// loadHeapBytes estimates the temporary memory for loading the indexes of a state with this many keys.
+func (room *indexRoom) loadHeapBytes(keys uint64) (bytes uint64) {
+	// sortHeapBytes is the memory that an index entry needs beyond its charge while the index is sorted. For
+	// one entry per key, the slack in itemOverheadBytes covers half of it.
+	const sortHeapBytes = 24
+	sorted := make([]uint64, indexSorters)
+	for _, x := range room.all {
+		sorted = append(sorted, x.count-min(x.count, keys)/2)
+	}
+	slices.Sort(sorted)
+	for _, entries := range sorted[len(sorted)-indexSorters:] {
+		bytes += entries * sortHeapBytes
+	}
+	return bytes
+}
+
+// mixIndexes hashes a seed together with what decides which entries the keys have.
+func (in *nonKeyReader) mixIndexes(seed uint64) uint64 {
+	context := statehash.Mix(0, seed, uint64(len(in.rest.indexes.all)))
+	for _, x := range in.rest.indexes.all {
+		spec, _ := x.spec.MarshalVT() // cannot fail, because the spec was decoded from the file
+		context = statehash.Mix(0, context, xxhash.Sum64(spec), uint64(x.state), statehash.OfText(x.cursor))
+	}
+	return context
 }

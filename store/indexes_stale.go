@@ -46,31 +46,46 @@ func (a *applier) eagerWork() uint64 {
 	return a.store.eagerWork
 }
 
+// noteErased records that the current command has deleted a key. unindexErased or leaveStale deals with its entries.
+func (room *indexRoom) noteErased(c *keyindex.Chain) {
+	if len(room.all) > 0 {
+		room.erased = append(room.erased, c)
+	}
+}
+
+// hasStale reports whether any index has stale entries, and isStale whether a key does.
+func (room *indexRoom) hasStale() bool { return room.stale.Len() > 0 }
+
+func (room *indexRoom) isStale(key string) bool {
+	_, ok := room.stale.Get(key)
+	return ok
+}
+
 // unindexErased removes the index entries of the keys that the command has deleted, until it has done about the
 // given work. It runs after the last operation, so that a transaction that fails earlier pays nothing. It
 // removes the entries in the order of their values, which avoids most cache misses.
 func (a *applier) unindexErased(work uint64) {
-	if len(a.erased) == 0 {
+	if len(a.indexes.erased) == 0 {
 		return
 	}
-	first, start := len(a.indexChanges), a.budget.work
+	first, start := len(a.indexes.changes), a.budget.work
 	keys, entries := 0, uint64(0)
-	for ; keys < len(a.erased) && a.budget.work-start+entries*indexWork < work; keys++ {
-		c := a.erased[keys]
+	for ; keys < len(a.indexes.erased) && a.budget.work-start+entries*indexWork < work; keys++ {
+		c := a.indexes.erased[keys]
 		old := a.oldSource(c.Newest().Prev())
-		for _, x := range a.indexes {
+		for _, x := range a.indexes.all {
 			if x.covers(c.Key()) {
 				change := indexChange{index: x, chain: c, old: old.held(x, c)}
-				a.indexChanges = append(a.indexChanges, change)
+				a.indexes.changes = append(a.indexes.changes, change)
 				entries += max(1, x.countEntries(change.old.values))
 			}
 		}
 	}
-	changes := a.indexChanges[first:]
+	changes := a.indexes.changes[first:]
 	slices.SortFunc(changes, func(a, b indexChange) int {
 		return indextree.Compare(indextree.Entry{Values: a.old.values, Chain: a.chain}, indextree.Entry{Values: b.old.values, Chain: b.chain})
 	})
-	a.indexChanges, a.erased = a.indexChanges[:first], slices.Delete(a.erased, 0, keys)
+	a.indexes.changes, a.indexes.erased = a.indexes.changes[:first], slices.Delete(a.indexes.erased, 0, keys)
 	for _, change := range changes {
 		a.changeEntries(change)
 	}
@@ -79,62 +94,69 @@ func (a *applier) unindexErased(work uint64) {
 // unindexErasedUnder is unindexErased for the keys with a prefix, and reports whether there were any.
 func (a *applier) unindexErasedUnder(prefix string, work uint64) bool {
 	var others []*keyindex.Chain
-	a.erased = slices.DeleteFunc(a.erased, func(c *keyindex.Chain) bool {
+	a.indexes.erased = slices.DeleteFunc(a.indexes.erased, func(c *keyindex.Chain) bool {
 		other := !strings.HasPrefix(c.Key(), prefix)
 		if other {
 			others = append(others, c)
 		}
 		return other
 	})
-	found := len(a.erased) > 0
+	found := len(a.indexes.erased) > 0
 	a.unindexErased(work)
-	a.erased = append(a.erased, others...)
+	a.indexes.erased = append(a.indexes.erased, others...)
 	return found
 }
 
 // unindexLastErased removes the index entries of the key that was just erased, and returns the bytes that this frees.
 func (a *applier) unindexLastErased() uint64 {
-	if len(a.indexes) == 0 {
+	if len(a.indexes.all) == 0 {
 		return 0
 	}
-	earlier, before := a.erased[:len(a.erased)-1], a.totals.indexBytes
-	a.erased = a.erased[len(earlier):]
+	earlier, before := a.indexes.erased[:len(a.indexes.erased)-1], a.totals.indexBytes
+	a.indexes.erased = a.indexes.erased[len(earlier):]
 	a.unindexErased(ledger.Never)
-	a.erased = earlier
+	a.indexes.erased = earlier
 	return before - a.totals.indexBytes
 }
 
 // leaveStale leaves the remaining entries of deleted keys to background work. It cannot be undone.
 func (a *applier) leaveStale() {
-	for _, c := range a.erased {
-		if slices.ContainsFunc(a.indexes, func(x *index) bool { return x.covers(c.Key()) }) {
-			btrees.Of(a.stale.Map).Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // Load is fast for ascending keys, which is the usual order
-			a.stale.Frozen = nil
+	for _, c := range a.indexes.erased {
+		if slices.ContainsFunc(a.indexes.all, func(x *index) bool { return x.covers(c.Key()) }) {
+			btrees.Of(a.indexes.stale.Map).Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // Load is fast for ascending keys, which is the usual order
+			a.indexes.stale.Frozen = nil
 			a.totals.rest += staleHash(c.Key())
 		}
 	}
-	a.erased = a.erased[:0]
+	a.indexes.erased = a.indexes.erased[:0]
 }
 
 // removeStale removes a stale document and its entries. An undo puts them back.
 func (a *applier) removeStale(d staleDocument) {
 	a.meter(keyWork)
 	key, old := d.chain.Key(), a.oldSource(d.version)
-	for _, x := range a.indexes {
+	for _, x := range a.indexes.all {
 		if x.covers(key) {
 			a.changeEntries(indexChange{index: x, chain: d.chain, old: old.held(x, d.chain)})
 		}
 	}
-	a.stale.Remove(key)
+	a.indexes.stale.Remove(key)
 	a.totals.rest -= staleHash(key)
-	a.removedStale = append(a.removedStale, d)
+	a.indexes.removedStale = append(a.indexes.removedStale, d)
+}
+
+// removeStaleOf removes the stale document of a key that is about to be created, if there is one.
+func (a *applier) removeStaleOf(key string) {
+	if d, ok := a.indexes.stale.Get(key); ok {
+		a.removeStale(d)
+	}
 }
 
 // removeStaleUnder removes the stale documents with a prefix until the command's work reaches until, and
 // reports whether there were none.
 func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
-	d, ok := firstStale(a.stale.Map, prefix)
-	for none = !ok; ok && a.budget.work < until; d, ok = firstStale(a.stale.Map, prefix) {
+	d, ok := firstStale(a.indexes.stale.Map, prefix)
+	for none = !ok; ok && a.budget.work < until; d, ok = firstStale(a.indexes.stale.Map, prefix) {
 		a.removeStale(d)
 	}
 	return none
@@ -144,7 +166,7 @@ func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
 // would keep the index from being built and enforced at once. It reports whether the creation can proceed. If
 // the command is deferred instead, the removal is not undone.
 func (a *applier) sweepForSmallIndex(prefix string) bool {
-	if _, ok := firstStale(a.stale.Map, prefix); !ok {
+	if _, ok := firstStale(a.indexes.stale.Map, prefix); !ok {
 		return true
 	}
 	if r := a.reading(); r.count(PrefixRange(cast.Bytes(prefix))) > buildStepKeys {
@@ -152,17 +174,17 @@ func (a *applier) sweepForSmallIndex(prefix string) bool {
 	}
 	if !a.budget.light {
 		a.removeStaleUnder(prefix, a.budget.work+MaxBackgroundWork)
-		a.before, a.indexChanges, a.removedStale = a.totals, a.indexChanges[:0], a.removedStale[:0]
+		a.before, a.indexes.changes, a.indexes.removedStale = a.totals, a.indexes.changes[:0], a.indexes.removedStale[:0]
 	}
-	_, left := firstStale(a.stale.Map, prefix)
+	_, left := firstStale(a.indexes.stale.Map, prefix)
 	return !left
 }
 
 // sweepStale is the background step that removes stale documents. It starts at the prefix of a pseudo-randomly
 // chosen index, so that no index starves.
 func (a *applier) sweepStale(until uint64) {
-	if n := uint64(len(a.indexes)); n > 0 {
-		a.removeStaleUnder(a.indexes[a.turn()>>32%n].prefix, until)
+	if n := uint64(len(a.indexes.all)); n > 0 {
+		a.removeStaleUnder(a.indexes.all[a.turn()>>32%n].prefix, until)
 	}
 	a.removeStaleUnder("", until)
 }
@@ -182,8 +204,8 @@ func (v *View) hasStale(x *index) bool {
 }
 
 // deferIfStale turns an exceeded quota into a deferral while stale entries with its prefix count toward it.
-func (a *applier) deferIfStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
-	if _, ok := firstStale(a.stale.Map, prefix); ok {
+func (room *indexRoom) deferIfStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
+	if _, ok := firstStale(room.stale.Map, prefix); ok {
 		return trivetpb.NewDeferral()
 	}
 	return exceeded
@@ -214,11 +236,11 @@ func (in *nonKeyReader) addStale(m *trivetpb.SnapshotStale) string {
 	in.lastStale = d.chain.Key()
 	in.rest.totals.rest += staleHash(in.lastStale)
 	if k := (hit{d.chain, d.version}); in.keep == keepAll {
-		in.rest.stale.Set(in.lastStale, d)
+		in.rest.indexes.stale.Set(in.lastStale, d)
 		in.backlog.stale = append(in.backlog.stale, k)
 	} else {
 		if in.asState {
-			in.rest.stale.Set(in.lastStale, staleDocument{})
+			in.rest.indexes.stale.Set(in.lastStale, staleDocument{})
 		}
 		in.addEntries(loadedKey{k, true})
 	}

@@ -42,7 +42,7 @@ func TestLargeDeletesLeaveIndexEntryRemovalToLaterExpireCommands(t *testing.T) {
 		require.Nil(t, apply(t, s, &trivetpb.Entry{ClockMs: 1000, Commands: []*trivetpb.Command{c}})[0].Problem, name)
 		require.Equal(t, []uint64{0, revision + 1}, []uint64{s.Stats().Keys, s.Revision()}, name)
 		require.Less(t, s.Work(), uint64(EntryWork), name)
-		require.Positive(t, s.state.stale.Len(), name)
+		require.Positive(t, s.state.indexes.stale.Len(), name)
 	}
 	for deadline, _ := s.NextDeadline(); deadline == 0; deadline, _ = s.NextDeadline() {
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
@@ -105,7 +105,7 @@ func compareWithEager(t *testing.T, r *rand.Rand) {
 			both(opCommand(put()))
 		}
 		requireDerivedSound(t, lazy.state)
-		staleQueries += min(lazy.state.stale.Len(), 1)
+		staleQueries += min(lazy.state.indexes.stale.Len(), 1)
 		requireSameQueries(t, r, eager, lazy, step)
 	}
 	require.Greater(t, staleQueries, 100)
@@ -166,7 +166,7 @@ func TestIndexEntriesOfDeletedKeysCauseNoQuotaError(t *testing.T) {
 
 func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	s, _ := taggedStore(t, 3000, 20)
-	quota := func(s *Store) PrefixQuota { return s.state.quotas[0] }
+	quota := func(s *Store) PrefixQuota { return s.state.limits.quotas[0] }
 	full := s.Stats().Bytes
 	fineFast(t, s, quotaCommand("d/", full))
 	keysAlone := quota(s).UsedBytes

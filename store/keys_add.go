@@ -15,7 +15,7 @@ import (
 // lease. From levels.RealTime, one without a lease gets op's TTL, as a new key does.
 func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := cast.String(op.Key)
-	c := a.table.Find(key)
+	c := a.keys.table.Find(key)
 	if p := a.writable(key, c); p != nil {
 		return p
 	}
@@ -54,7 +54,7 @@ func (a *applier) startTTLOfRefused(op *trivetpb.Op) {
 	if add.GetTtlMs() == 0 || a.Settings.Level < levels.RealTime {
 		return
 	}
-	c := a.table.Find(cast.String(add.Key))
+	c := a.keys.table.Find(cast.String(add.Key))
 	if v := c.Newest(); v.Live() && v.Lease() == 0 {
 		a.write(c.Key(), c, v.Bytes(), a.grantKeyTTL(c.Key(), lease{ttlMS: add.TtlMs}))
 		if cmp.Or(a.overQuotas(op), a.overLeases()) != nil {

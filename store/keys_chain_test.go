@@ -89,7 +89,7 @@ func TestViewsSeeNoLaterOrUndoneWrites(t *testing.T) {
 	}
 	close(done)
 	readers.Wait()
-	for s.state.history.done > 0 { // what the Views pinned
+	for s.state.keys.history.done > 0 { // what the Views pinned
 		apply(t, s, entryOf(0))
 	}
 	requireSound(t, s, true)
@@ -106,7 +106,7 @@ func TestUndoneTxnRestoresTheNewestVersionOfEachKey(t *testing.T) {
 	require.Equal(t, map[string]string{"text": "none", "value": "1", "gone": "1"}, wantOld)
 	heads := map[string]*keyindex.Version{}
 	for _, k := range []string{"text", "value", "gone", "new"} {
-		heads[k] = s.state.table.Find(k).Newest()
+		heads[k] = s.state.keys.table.Find(k).Newest()
 	}
 	for _, op := range []*trivetpb.Op{
 		failing(putOp("value", "2"), putOp("gone", "2"), putOp("new", "2")),
@@ -114,7 +114,7 @@ func TestUndoneTxnRestoresTheNewestVersionOfEachKey(t *testing.T) {
 	} {
 		require.Equal(t, trivetpb.Code_NOT_A_NUMBER, do(t, s, op).Problem.GetCode())
 		for k, head := range heads {
-			require.Same(t, head, s.state.table.Find(k).Newest(), k)
+			require.Same(t, head, s.state.keys.table.Find(k).Newest(), k)
 		}
 		require.Equal(t, raw, rawRecords(t, v))
 		for _, v := range []*View{v, view(t, s, 0)} {
@@ -139,10 +139,10 @@ func TestViewIgnoresAWriteBeforeAndAfterItIsUndone(t *testing.T) {
 	do(t, s, putOp("a", "1"), putOp("b", "1"))
 	do(t, s, putOp("a", "2"))
 	v := view(t, s, 0)
-	a := applier{state: s.state, store: s, mark: s.state.history.changes.n, before: s.state.totals}
-	c := a.table.Find("a")
+	a := applier{state: s.state, store: s, mark: s.state.keys.history.changes.n, before: s.state.totals}
+	c := a.keys.table.Find("a")
 	caught := a.write("a", c, []byte("undone"), 0)
-	a.erase(a.table.Find("b"), a.table.Find("b").Newest())
+	a.erase(a.keys.table.Find("b"), a.keys.table.Find("b").Newest())
 	a.write("c", nil, nil, 0)
 	require.Same(t, caught, c.Newest())
 	require.Equal(t, map[string]string{"a": "2", "b": "1"}, contents(v))
@@ -157,13 +157,13 @@ func TestOpenViewsAreUnchangedWhenAKeyIsDeletedCompactedAndRecreated(t *testing.
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
 	do(t, s, putOp("a", "first"), putOp("other", "1"))
-	first := s.state.table.Find("a")
+	first := s.state.keys.table.Find("a")
 	before := view(t, s, 0) // keeps everything that it can see
 	do(t, s, deleteOp("a"), putOp("other", "2"), putOp("other", "3"))
 	after := view(t, s, 0) // finds the tombstone, which is compacted but not cut
-	require.Same(t, first, s.state.table.Find("a"))
+	require.Same(t, first, s.state.keys.table.Find("a"))
 	do(t, s, putOp("a", "second"))
-	require.Same(t, first, s.state.table.Find("a"), "its history is pinned")
+	require.Same(t, first, s.state.keys.table.Find("a"), "its history is pinned")
 	requireViews := func() {
 		t.Helper()
 		require.Equal(t, map[string]string{"a": "first", "other": "1"}, contents(before))
@@ -184,10 +184,10 @@ func TestOpenViewsAreUnchangedWhenAKeyIsDeletedCompactedAndRecreated(t *testing.
 	before.Close()
 	after.Close()
 	apply(t, s, entryOf(0)) // cuts as far as gone allows
-	require.Nil(t, s.state.table.Find("a"))
-	require.Equal(t, 1, s.state.tree.Len())
+	require.Nil(t, s.state.keys.table.Find("a"))
+	require.Equal(t, 1, s.state.keys.tree.Len())
 	do(t, s, putOp("a", "third"))
-	require.NotSame(t, first, s.state.table.Find("a"))
+	require.NotSame(t, first, s.state.keys.table.Find("a"))
 	_, ok := gone.Get([]byte("a"))
 	require.False(t, ok)
 	require.Equal(t, map[string]string{"other": "5"}, contents(gone))

@@ -42,5 +42,5 @@ func TestKeysSurviveGarbageCollection(t *testing.T) {
 		}
 		runtime.KeepAlive(taken)
 	}
-	require.Less(t, s.state.tree.Len(), 2*n+10, "those that were deleted have left")
+	require.Less(t, s.state.keys.tree.Len(), 2*n+10, "those that were deleted have left")
 }

@@ -21,11 +21,11 @@ type compactDeletes struct {
 
 // noteCompactDeletes records the deletes of a new compact revision, before its changes are cut.
 func (st *state) noteCompactDeletes() {
-	h := &st.history
-	if h.deletes.revision == st.compactRevision || st.compactRevision == 1 {
+	h := &st.keys.history
+	if h.deletes.revision == st.keys.compactRevision || st.keys.compactRevision == 1 {
 		return
 	}
-	d, bytes := compactDeletes{revision: st.compactRevision, unknown: st.Settings.Level < levels.CompactDeletes}, 0
+	d, bytes := compactDeletes{revision: st.keys.compactRevision, unknown: st.Settings.Level < levels.CompactDeletes}, 0
 	for i := h.done - 1; i >= 0 && !d.unknown && h.changes.at(i).v.Mod == d.revision; i-- {
 		if c := h.changes.at(i); !c.v.Live() {
 			d.keys = append(d.keys, []byte(c.chain.Key()))

@@ -38,14 +38,14 @@ func TestIdleStoreFreesTombstones(t *testing.T) {
 	old := view(t, s, 2)
 	idle(t, s)
 	require.Equal(t, s.Revision(), s.Stats().CompactRevision)
-	require.Equal(t, keys, s.state.tree.Len())
+	require.Equal(t, keys, s.state.keys.tree.Len())
 	require.EqualValues(t, 1, old.Count(nil))
 	old.Close()
 
 	apply(t, s, &trivetpb.Entry{}) // any entry
 	require.LessOrEqual(t, idle(t, s), 2*keys/cutByExpire+1)
-	require.Zero(t, s.state.tree.Len())
-	require.Zero(t, s.state.history.changes.n)
+	require.Zero(t, s.state.keys.tree.Len())
+	require.Zero(t, s.state.keys.history.changes.n)
 	requireSound(t, s, true)
 }
 
@@ -62,11 +62,11 @@ func TestBusyStoreFreesTombstonesWithoutExpire(t *testing.T) {
 	apply(t, s, entryOf(2, deleteRangeOp("", "")))
 	apply(t, s, entryOf(2, putOp("k", "")))
 	open.Close()
-	require.True(t, s.state.canCut())
-	for clock := uint64(2); s.state.canCut(); clock += cutPauseMS - 1 {
+	require.True(t, s.state.keys.canCut())
+	for clock := uint64(2); s.state.keys.canCut(); clock += cutPauseMS - 1 {
 		apply(t, s, entryOf(clock, putOp("k", "")))
 		next, ok := s.NextDeadline()
 		require.True(t, !ok || next > clock+cutPauseMS-1)
 	}
-	require.Less(t, s.state.tree.Len(), 5)
+	require.Less(t, s.state.keys.tree.Len(), 5)
 }

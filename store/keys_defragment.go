@@ -28,11 +28,11 @@ func (s *Store) Defragment(proceed func() bool) (moved int) {
 	s.eachHead(proceed, func(_ *keyindex.Chain, v *keyindex.Version) { census.Add(v) })
 	s.eachHead(proceed, func(c *keyindex.Chain, v *keyindex.Version) {
 		st := s.state
-		inHistory := st.history.changes.n > 0 && v.Mod >= st.history.changes.at(0).v.Mod
+		inHistory := st.keys.history.changes.n > 0 && v.Mod >= st.keys.history.changes.at(0).v.Mod
 		if inHistory || v.Prev() != nil || !census.Sparse(v) {
 			return
 		}
-		st.retired.versions = append(st.retired.versions, v)
+		st.keys.retired.versions = append(st.keys.retired.versions, v)
 		c.Head.Store(v.Copy())
 		moved++
 	})
@@ -46,7 +46,7 @@ func (s *Store) eachHead(proceed func() bool, visit func(*keyindex.Chain, *keyin
 		more = false
 		s.mu.Lock()
 		st := s.state
-		st.tree.Ascend(from, func(c *keyindex.Chain) bool {
+		st.keys.tree.Ascend(from, func(c *keyindex.Chain) bool {
 			if keys++; keys > defragmentKeys || bytes > defragmentBytes {
 				from, more = c.Key(), true
 			} else if v := c.Newest(); v.Live() {
@@ -55,9 +55,9 @@ func (s *Store) eachHead(proceed func() bool, visit func(*keyindex.Chain, *keyin
 			}
 			return !more
 		})
-		if len(st.retired.versions) > 0 {
-			st.retired.next = new(retired)
-			st.retired = st.retired.next
+		if len(st.keys.retired.versions) > 0 {
+			st.keys.retired.next = new(retired)
+			st.keys.retired = st.keys.retired.next
 		}
 		s.mu.Unlock()
 	}

@@ -53,7 +53,7 @@ func TestDefragmentPacksValuesAndChangesNoState(t *testing.T) {
 // A View may have found an undone version, whose hidden pointer leads to the moved one.
 func TestDefragmentKeepsOldVersionsAliveForOpenViews(t *testing.T) {
 	s := thinnedStore(t, 1000, 300)
-	old := weak.Make(s.state.table.Find("k500").Newest())
+	old := weak.Make(s.state.keys.table.Find("k500").Newest())
 	v, err := s.View(0)
 	require.NoError(t, err)
 	s.Defragment(always)

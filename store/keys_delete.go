@@ -13,7 +13,7 @@ func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivet
 	if op.Range != nil {
 		return a.deleteRange(op, out)
 	}
-	c := a.table.Find(cast.String(op.Key))
+	c := a.keys.table.Find(cast.String(op.Key))
 	old := c.Newest()
 	if p := checkPrecondition(op.Precondition, old); p != nil {
 		return p

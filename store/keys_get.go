@@ -21,7 +21,7 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 		hashes[i] = maphash.Bytes(keyindex.TableSeed, key)
 	}
 	s.mu.RLock()
-	table := &s.state.table
+	table := &s.state.keys.table
 	table.FindAllByHash(hashes[:len(keys)], chains[:len(keys)])
 	for i, key := range keys {
 		c := chains[i]
@@ -32,7 +32,7 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	}
 	if s.tracker.tracking() { // a loop of its own, so that the cache misses of the versions overlap
 		for i, key := range keys {
-			s.tracker.note(cast.String(key), versions[i], s.state.lastReads.Map)
+			s.state.limits.noteRead(&s.tracker, cast.String(key), versions[i])
 		}
 	}
 	revision = s.state.revision
@@ -52,8 +52,8 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 // be modified, and key is not retained. The read counts as a use of an evictable key.
 func (s *Store) Get(key []byte) (Item, bool, uint64) {
 	s.mu.RLock()
-	v := s.state.table.Find(cast.String(key)).Newest()
-	s.tracker.note(cast.String(key), v, s.state.lastReads.Map)
+	v := s.state.keys.table.Find(cast.String(key)).Newest()
+	s.state.limits.noteRead(&s.tracker, cast.String(key), v)
 	revision := s.state.revision
 	s.mu.RUnlock()
 	// No lock is needed, because the fields read here are immutable.

@@ -24,7 +24,7 @@ func TestGetsMatchesGet(t *testing.T) {
 	}
 	// A search by hash alone finds another key first.
 	hash := maphash.String(keyindex.TableSeed, name(5))
-	shard, own := s.state.table.Shard(hash), s.state.table.Find(name(5))
+	shard, own := s.state.keys.table.Shard(hash), s.state.keys.table.Find(name(5))
 	other := keyindex.NewChain("another")
 	shard.Take(uint32(hash), own)
 	shard.Put(uint32(hash), other)

@@ -89,7 +89,7 @@ func (h *history) fill(chains keyindex.Tree, order changeOrder) {
 // commit turns the changes from mark on into the next revision.
 func (st *state) commit(mark int) {
 	st.revision++
-	h := &st.history
+	h := &st.keys.history
 	for i := mark; i < h.changes.n; i++ {
 		_, bytes, obsolete := h.changes.measure(i)
 		h.bytes += bytes
@@ -103,8 +103,8 @@ func (st *state) commit(mark int) {
 // compact advances the compact revision as the settings require, and cuts up to maxChanges compacted changes.
 // It takes amortized constant time per change.
 func (st *state) compact(maxChanges int) {
-	h := &st.history
-	to := st.compactRevision
+	h := &st.keys.history
+	to := st.keys.compactRevision
 	if st.revision > st.Settings.HistoryRevisions {
 		to = max(to, st.revision-st.Settings.HistoryRevisions)
 	}
@@ -124,8 +124,8 @@ func (st *state) compact(maxChanges int) {
 		h.obsolete -= obsolete
 		h.done++
 	}
-	st.compactRevision = to
-	st.pins.compacted.Add(before - h.bytes)
+	st.keys.compactRevision = to
+	st.keys.pins.compacted.Add(before - h.bytes)
 	st.noteCompactDeletes()
 	// A run is obsolete once the next one starts at or before the first retained revision.
 	for len(h.runs) > 1 && h.runs[1].revision <= to+1 {
@@ -134,17 +134,17 @@ func (st *state) compact(maxChanges int) {
 	if to == st.revision {
 		h.runs = nil
 	}
-	st.cut(maxChanges)
+	st.keys.cut(maxChanges)
 }
 
 // compactTo executes a Compact command. It only raises the compact revision; changes are cut at the end of the
 // entry. As in etcd, it fails if that revision is already compacted.
 func (st *state) compactTo(revision uint64) *trivetpb.Problem {
-	if revision != st.compactRevision {
-		if p := retained(revision, st.compactRevision, st.revision); p != nil {
+	if revision != st.keys.compactRevision {
+		if p := retained(revision, st.keys.compactRevision, st.revision); p != nil {
 			return p
 		}
-		st.compactRevision = revision
+		st.keys.compactRevision = revision
 		return nil
 	}
 	p := trivetpb.Problemf(trivetpb.Code_COMPACTED, "the history is already compacted to revision %d", revision)
@@ -168,9 +168,9 @@ func retained(revision, oldest, present uint64) *trivetpb.Problem {
 }
 
 // canCut reports whether there are changes that cut would drop now.
-func (st *state) canCut() bool {
-	h := &st.history
-	return h.done > 0 && h.changes.at(0).v.Mod <= st.pins.oldest(st.compactRevision)
+func (room *keyRoom) canCut() bool {
+	h := &room.history
+	return h.done > 0 && h.changes.at(0).v.Mod <= room.pins.oldest(room.compactRevision)
 }
 
 // lastRevisionAt returns the last revision committed at or before clockMS, or 0 if no retained one was.
@@ -196,35 +196,35 @@ func (h *history) lastRevisionAt(clockMS, present uint64) uint64 {
 // newer than C0, and cut never goes beyond the lowest C0 of all open Views. So the writer never clears a Prev
 // that a reader loads, and Prev need not be atomic (TestConcurrentReadersSeeConsistentStateWhileEntriesAreApplied checks this under the race
 // detector). A dropped chain may remain in a View's tree, where it reads as a missing key; see keyindex.Chain.
-func (st *state) cut(maxChanges int) {
-	h := &st.history
-	limit := st.pins.oldest(st.compactRevision)
+func (room *keyRoom) cut(maxChanges int) {
+	h := &room.history
+	limit := room.pins.oldest(room.compactRevision)
 	for ; maxChanges > 0 && h.done > 0 && h.changes.at(0).v.Mod <= limit; maxChanges-- {
 		c := h.changes.at(0)
 		c.v.ClearPrev()
 		h.changes.pop()
 		h.done--
 		h.swept = max(0, h.swept-1)
-		st.dropDeleted(c.chain, c.v)
+		room.dropDeleted(c.chain, c.v)
 	}
 }
 
 // sweep examines up to maxChanges changes that await cut, and drops the chains of deleted keys. Unlike cut, it
 // need not wait for Views: they have their own trees, and the links to older versions stay intact.
-func (st *state) sweep(maxChanges uint64) {
-	for h := &st.history; maxChanges > 0 && h.swept < h.done; maxChanges-- {
+func (room *keyRoom) sweep(maxChanges uint64) {
+	for h := &room.history; maxChanges > 0 && h.swept < h.done; maxChanges-- {
 		c := h.changes.at(h.swept)
 		h.swept++
-		st.dropDeleted(c.chain, c.v)
+		room.dropDeleted(c.chain, c.v)
 	}
 }
 
 // dropDeleted drops the chain if v is its newest version and a tombstone. It does nothing if sweep has already
 // dropped the chain, even if the key has a new one.
-func (st *state) dropDeleted(c *keyindex.Chain, v *keyindex.Version) {
-	if !v.Live() && c.Newest() == v && st.table.Find(c.Key()) == c {
-		st.removeTombstone(c)
-		st.removeChain(c)
+func (room *keyRoom) dropDeleted(c *keyindex.Chain, v *keyindex.Version) {
+	if !v.Live() && c.Newest() == v && room.table.Find(c.Key()) == c {
+		room.removeTombstone(c)
+		room.removeChain(c)
 	}
 }
 
@@ -232,11 +232,14 @@ func (st *state) dropDeleted(c *keyindex.Chain, v *keyindex.Version) {
 // advances it with every entry.
 const historySteps = 32
 
-// nextCompaction returns when the oldest retained revision, which must exist, can be compacted. The time is
+// nextCompaction returns when the oldest retained revision can be compacted, or never if there is none. The time is
 // rounded up to a step, so that compacting a busy period takes at most historySteps entries rather than one per
 // millisecond.
 func (st *state) nextCompaction() uint64 {
-	at := ledger.After(st.history.runs[0].clockMS, st.Settings.HistoryMS)
+	if len(st.keys.history.runs) == 0 {
+		return ledger.Never
+	}
+	at := ledger.After(st.keys.history.runs[0].clockMS, st.Settings.HistoryMS)
 	step := max(1, st.Settings.HistoryMS/historySteps)
 	if rest := at % step; rest != 0 {
 		at = ledger.After(at, step-rest)

@@ -64,17 +64,17 @@ func TestOpenViewStillReadsACompactedRevision(t *testing.T) {
 	require.Equal(t, s.Revision()-1, s.Stats().CompactRevision, "the logical state does not wait")
 	require.Equal(t, map[string]string{"a": "old", "b": "old", "c": "old"}, contents(old))
 	require.Equal(t, raw, rawRecords(t, old))
-	require.Equal(t, 1+writes+1, s.state.history.changes.n)
+	require.Equal(t, 1+writes+1, s.state.keys.history.changes.n)
 	old.Close()
-	held := s.state.history.changes.n
+	held := s.state.keys.history.changes.n
 	for held > 1 {
 		apply(t, s, entryOf(0))
-		require.Less(t, s.state.history.changes.n, held)
-		require.GreaterOrEqual(t, s.state.history.changes.n, held-cutBase)
-		held = s.state.history.changes.n
+		require.Less(t, s.state.keys.history.changes.n, held)
+		require.GreaterOrEqual(t, s.state.keys.history.changes.n, held-cutBase)
+		held = s.state.keys.history.changes.n
 	}
 	do(t, s, putOp("a", "last"))
-	require.Equal(t, 2, s.state.tree.Len(), "b's tombstone is gone")
+	require.Equal(t, 2, s.state.keys.tree.Len(), "b's tombstone is gone")
 	requireSound(t, s, true)
 }
 

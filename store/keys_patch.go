@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
@@ -38,7 +37,7 @@ func LimitPatches(op *trivetpb.Op, l Limits) {
 // patch merges a patch into a document, then applies the increments.
 func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := cast.String(op.Key)
-	c := a.table.Find(key)
+	c := a.keys.table.Find(key)
 	old := c.Newest()
 	if p := cmp.Or(a.writable(key, c), checkPrecondition(op.Precondition, old)); p != nil {
 		return p
@@ -63,37 +62,11 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 	if limit := cmp.Or(int(op.MaxValueBytes), DefaultMaxValueBytes); len(value) > max(limit, old.ValueLen()) {
 		return tooLarge(limit, "the patched document would have %d bytes; the maximum is %d", len(value))
 	}
-	a.unaffected = a.unaffectedBy(op, &merge)
+	a.indexes.beginPatch(op, &merge)
 	patched.Version = a.write(key, c, owned(value), old.Lease()).Number()
-	a.unaffected = 0
+	a.indexes.endPatch()
 	result.Result = &trivetpb.Result_Patch{Patch: patched}
 	return nil
-}
-
-// unaffectedBy returns the indexes of the key whose values a patch cannot change, because it names none of the
-// top-level members that contain their fields. merge is the parsed merge patch, if there is one.
-func (a *applier) unaffectedBy(op *trivetpb.PatchOp, merge *jsondoc.Document) (unaffected indexSet) {
-	if len(op.Merge) > 0 && merge.Get(nil)[0] != '{' { // a merge patch that is not an object replaces the whole document
-		return 0
-	}
-	for i, x := range a.indexes {
-		skip := x.covers(cast.String(op.Key))
-		for j := 0; skip && j < len(x.fields); j++ {
-			skip = len(op.Merge) == 0 || merge.Get(x.fields[j][:1]) == nil
-			for _, inc := range op.Add {
-				skip = skip && topMember(inc.Field) != topMember(x.spec.Fields[j].Field)
-			}
-		}
-		unaffected |= indexSet(cast.Bit(skip)) << i
-	}
-	return unaffected
-}
-
-// topMember returns the first name in a pointer that checkMember accepts, still escaped. A name has only one
-// escaped form, so the results can be compared directly.
-func topMember(field string) string {
-	name, _, _ := strings.Cut(field[1:], "/")
-	return name
 }
 
 // parse parses a document at the expense of the command's budget.

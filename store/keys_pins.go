@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
 
@@ -54,4 +56,29 @@ func (p *pins) oldest(none uint64) uint64 {
 		return min(revision, none)
 	}
 	return none
+}
+
+// ErrDropped ends the writing of a snapshot whose View would keep a dropped state in memory.
+var ErrDropped = errors.New("the state is being replaced")
+
+// untilDropped is a writer for a View's snapshot that fails with ErrDropped once the View's state is dropped.
+type untilDropped struct {
+	w    io.Writer
+	pins *pins
+}
+
+func (u untilDropped) Write(b []byte) (int, error) {
+	if u.pins.dropped.Load() {
+		return 0, ErrDropped
+	}
+	return u.w.Write(b)
+}
+
+// abortOnDrop returns a writer that fails once the View's state is dropped.
+func (v *View) abortOnDrop(w io.Writer) io.Writer { return untilDropped{w, v.state.keys.pins} }
+
+// dropViews tells the Views of the state that it is being dropped, and returns their pins.
+func (room *keyRoom) dropViews() *pins {
+	room.pins.dropped.Store(true)
+	return room.pins
 }

@@ -76,7 +76,7 @@ func TestHistoryKeepsPreviousVersionsAlive(t *testing.T) {
 
 // olderVersions returns all versions that are not the newest of their key.
 func olderVersions(s *Store) (behind []weak.Pointer[keyindex.Version]) {
-	s.state.tree.Scan(func(c *keyindex.Chain) bool {
+	s.state.keys.tree.Scan(func(c *keyindex.Chain) bool {
 		for v := c.Newest().Prev(); v != nil; v = v.Prev() {
 			behind = append(behind, weak.Make(v))
 		}

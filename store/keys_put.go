@@ -9,7 +9,7 @@ import (
 // lease, or none.
 func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := cast.String(op.Key)
-	c := a.table.Find(key)
+	c := a.keys.table.Find(key)
 	if p := a.writable(key, c); p != nil {
 		return p
 	}

@@ -75,7 +75,7 @@ func (r *reading) walk(keys *trivetpb.KeyRange, visit func(c *keyindex.Chain) bo
 // snapshot omits them.
 func (r *reading) charge(c *keyindex.Chain) bool {
 	if r.writer != nil {
-		if v := c.Newest(); !v.Live() && v.Mod <= r.writer.sweptTo {
+		if v := c.Newest(); !v.Live() && v.Mod <= r.writer.keys.sweptTo {
 			r.budget.stale++
 			return true
 		}
@@ -90,7 +90,7 @@ const skipsPerDrop = 8
 // That keeps later ranges of the same command from skipping them over and over.
 func (r *reading) sweepPassed() {
 	if r.writer != nil && r.budget.stale >= skipsPerDrop {
-		r.writer.sweep(r.budget.stale / skipsPerDrop)
+		r.writer.keys.sweep(r.budget.stale / skipsPerDrop)
 		r.budget.stale = 0
 	}
 }
@@ -206,4 +206,13 @@ func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 func onlyKey(op *trivetpb.RangeOp) (string, bool) {
 	key, ok := strings.CutSuffix(cast.String(op.GetRange().GetEnd()), "\x00")
 	return key, ok && key == cast.String(op.GetRange().GetStart()) && op.Revision == 0
+}
+
+// reading returns a reader of the current state, including the command's uncommitted changes.
+func (a *applier) reading() reading {
+	return reading{
+		tree: a.keys.tree, table: &a.keys.table, writer: a.state, tombstones: &a.keys.tombstones, indexes: a.indexes.all,
+		revision: a.revision + 1, present: a.revision, oldest: a.keys.compactRevision, budget: a.budget,
+		tracker: &a.store.tracker, lastReads: a.limits.lastReads.Map, level: a.Settings.Level,
+	}
 }

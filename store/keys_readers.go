@@ -17,7 +17,7 @@ func (s *Store) SetMemoryLimit(bytes uint64) {
 
 // PinnedBytes returns the size of the changes that were compacted since the View was opened. They
 // stay in memory until it is closed.
-func (v *View) PinnedBytes() uint64 { return v.state.pins.compacted.Load() - v.compacted }
+func (v *View) PinnedBytes() uint64 { return v.state.keys.pins.compacted.Load() - v.compacted }
 
 // A Reader holds a View for as long as a client takes to receive a response.
 type Reader interface {
@@ -34,7 +34,7 @@ func (s *Store) Evictable(v *View, r Reader) {
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if v.state.pins.dropped.Load() { // the state was dropped after v was opened
+	if v.state.keys.pins.dropped.Load() { // the state was dropped after v was opened
 		r.Evict()
 		return
 	}
@@ -66,7 +66,7 @@ func (r *readers) forget(v *View) {
 
 // evict evicts the readers that pin too much. A View of a replaced state pins all of that state.
 func (r *readers) evict(current *state, replaced bool) {
-	compacted := current.pins.compacted.Load()
+	compacted := current.keys.pins.compacted.Load()
 	if r.limit == 0 || !replaced && compacted-r.checked < r.limit/16 {
 		return
 	}
@@ -81,7 +81,7 @@ func (r *readers) evict(current *state, replaced bool) {
 		if v.state != current {
 			pinned += v.stats.Bytes + v.stats.HistoryBytes
 		}
-		if pinned > r.limit || v.state.pins.dropped.Load() {
+		if pinned > r.limit || v.state.keys.pins.dropped.Load() {
 			r.open.Remove(v.reader)
 			reader.Evict()
 		}

@@ -9,12 +9,12 @@ import (
 
 // touch restarts, replaces or adds a key's TTL, and stores the key's item in result.
 func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb.Problem {
-	c := a.table.Find(cast.String(op.Key))
+	c := a.keys.table.Find(cast.String(op.Key))
 	v := c.Newest()
 	if !v.Live() {
 		return trivetpb.Problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist or has expired")
 	}
-	l, _ := a.leases.Get(v.Lease())
+	l, _ := a.leases.get(v.Lease())
 	l.ttlMS = cmp.Or(op.TtlMs, l.ttlMS)
 	switch {
 	case l.own && !l.dated:
@@ -31,7 +31,7 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 	default:
 		return trivetpb.Problemf(trivetpb.Code_NO_TTL, "the key was not written with a ttl; if it has a lease, renew the lease")
 	}
-	a.store.tracker.note(c.Key(), v, a.lastReads.Map)
+	a.limits.noteRead(&a.store.tracker, c.Key(), v)
 	touched := &trivetpb.TouchResult{Item: &trivetpb.Item{}, TtlMs: l.ttlMS}
 	v.Fill(touched.Item, c.Key())
 	result.Result = &trivetpb.Result_Touch{Touch: touched}

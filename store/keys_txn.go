@@ -21,10 +21,10 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 		return p
 	}
 	if a.Settings.Level >= levels.Cancel {
-		a.planned.plan(op, path)
+		a.queues.beginTxn(op, path)
 	}
 	p := a.branch(op, &path, result)
-	a.planned = plannedDeletions{}
+	a.queues.endTxn()
 	return p
 }
 

@@ -77,79 +77,44 @@ func (s *Store) View(revision uint64) (*View, error) {
 	return s.state.view(revision, &s.tracker)
 }
 
-// frozen reports whether all copies that Views share exist.
-func (st *state) frozen() bool {
-	return st.frozenTombstones != nil && st.sessions.IsFrozen() && st.leases.Frozen != nil &&
-		st.locks.Frozen != nil && st.waiters.Frozen != nil &&
-		st.pools.IsFrozen() && st.apiTokens.IsFrozen() && st.frozenIndexes != nil && st.stale.Frozen != nil &&
-		st.lastReads.Frozen != nil && st.childQuotas.frozen()
-}
-
-// freeze makes the shared copies that are missing. It requires the write lock.
-func (st *state) freeze() {
-	if st.frozenTombstones == nil {
-		st.frozenTree = st.tree.Copy()
-		st.frozenTombstones = st.tombstones.Copy()
-	}
-	st.sessions.Freeze()
-	btrees.Freeze(&st.leases)
-	btrees.Freeze(&st.locks)
-	btrees.Freeze(&st.waiters)
-	st.apiTokens.Freeze()
-	st.freezeIndexes()
-	btrees.Freeze(&st.stale)
-	btrees.Freeze(&st.lastReads)
-	st.childQuotas.freeze()
-	st.pools.Freeze()
-}
-
 // view opens a View of the frozen trees. The caller must hold the store's lock, at least for
 // reading.
 func (st *state) view(revision uint64, tracker *readTracker) (*View, error) {
 	if revision == 0 {
 		revision = st.revision
-	} else if p := retained(revision, st.compactRevision, st.revision); p != nil {
+	} else if p := retained(revision, st.keys.compactRevision, st.revision); p != nil {
 		return nil, p
 	}
 	v := &View{
-		retired: st.retired,
-		tree:    st.frozenTree, tombstones: st.frozenTombstones, indexes: st.frozenIndexes, revision: revision, present: revision, oldest: st.compactRevision,
-		tracker: tracker, lastReads: st.lastReads.Frozen,
-		level: st.Settings.Level,
+		tree: st.keys.frozenTree, tombstones: st.keys.frozenTombstones, retired: st.keys.retired,
+		revision: revision, present: revision, oldest: st.keys.compactRevision,
+		level: st.Settings.Level, tracker: tracker,
 		state: st,
 		stats: st.statsWithoutHash(),
 		sum:   st.totals.sum,
-		runs:  st.history.runs,
+		runs:  st.keys.history.runs,
 		rest: frozenRest{
 			hash:      st.restHash(),
 			seed:      st.seed,
 			nextID:    st.nextID,
 			nextToken: st.nextToken,
 			lineage:   st.lineage,
-			deletes:   st.history.deletes,
-			leases:    st.leases.Frozen,
-			locks:     st.locks.Frozen,
-			waiters:   st.waiters.Frozen,
+			deletes:   st.keys.history.deletes,
+			apiTokens: st.apiTokens.Freeze(),
 			sessions:  st.sessions.Freeze(),
 			pools:     st.pools.Freeze(),
-			apiTokens: st.apiTokens.Freeze(),
-			stale:     st.stale.Frozen,
-			quotas:    slices.Clone(st.quotas),
-
-			childQuotas: st.childQuotas.forView(),
-			readyTimes:  st.readyTimes,
 		},
 	}
-	if st.upload != nil {
-		u := *st.upload
-		v.rest.upload = &u
-		u.holdSpool()
-	}
+	st.leases.share(v)
+	st.queues.share(v)
+	st.indexes.share(v)
+	st.limits.share(v)
+	st.snapshots.share(v)
 	if revision < st.revision {
-		v.newer = st.history.changes.after(revision)
+		v.newer = st.keys.history.changes.after(revision)
 	}
-	st.pins.add(st.compactRevision)
-	v.compacted = st.pins.compacted.Load()
+	st.keys.pins.add(st.keys.compactRevision)
+	v.compacted = st.keys.pins.compacted.Load()
 	return v, nil
 }
 
@@ -157,7 +122,7 @@ func (st *state) view(revision uint64, tracker *readTracker) (*View, error) {
 // with reads.
 func (v *View) Close() {
 	if !v.closed.Swap(true) {
-		v.state.pins.drop(v.stats.CompactRevision)
+		v.state.keys.pins.drop(v.stats.CompactRevision)
 		v.readers.forget(v)
 		v.rest.upload.releaseSpool()
 		v.retired = nil

@@ -76,8 +76,8 @@ func TestViewRejectsCompactedAndFutureRevisions(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, trivetpb.Code_FUTURE_REVISION, p.Code)
 	require.EqualValues(t, 6, p.Revision)
-	open, _ := btrees.Of(&s.state.pins.held).Get(4)
-	require.Equal(t, []int{1, 4}, []int{btrees.Of(&s.state.pins.held).Len(), open}, "refused Views hold nothing")
+	open, _ := btrees.Of(&s.state.keys.pins.held).Get(4)
+	require.Equal(t, []int{1, 4}, []int{btrees.Of(&s.state.keys.pins.held).Len(), open}, "refused Views hold nothing")
 }
 
 func TestAClosedViewPanics(t *testing.T) {

@@ -39,7 +39,7 @@ func (s *Store) readHistory(read func(watch.History) error) error {
 }
 
 func (st *state) watchHistory() watch.History {
-	return watch.History{Revision: st.revision, CompactRevision: st.compactRevision, Changes: &st.history.changes}
+	return watch.History{Revision: st.revision, CompactRevision: st.keys.compactRevision, Changes: &st.keys.history.changes}
 }
 
 // Len implements watch.Changes.

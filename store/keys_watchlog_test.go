@@ -62,7 +62,7 @@ func (l *changeLog) apply(t require.TestingT, index uint64, e *trivetpb.Entry) {
 	defer held.Close()
 	_, err = l.s.Apply(index, own)
 	require.NoError(t, err)
-	changes := l.s.state.history.changes.after(l.last)
+	changes := l.s.state.keys.history.changes.after(l.last)
 	for i := range changes.n {
 		l.events = append(l.events, logEvent(changes.at(i)))
 	}

@@ -14,7 +14,7 @@ import (
 //
 // A key changes at most once in a revision. Operations check that with writable. The end of a lease cannot be
 // rejected, so it only deletes keys. Any resulting writes are left to settleJobs, which also checks for an
-// earlier change, or to reconcilePools, which starts a new revision.
+// earlier change, or to pools.Writer.Reconcile, which starts a new revision.
 
 // writable rejects a write to a key that a pool reserves, or that the command has already written or deleted.
 // Check finds most duplicate writes in advance, but not those of touches or job operations. c is the key's
@@ -61,21 +61,19 @@ func (a *applier) writeMarked(key string, c *keyindex.Chain, value []byte, lease
 		a.totals.padding -= paddingOf(key, old)
 		a.totals.sum -= hashOf(key, old)
 	} else {
-		if d, ok := a.stale.Get(key); ok {
-			a.removeStale(d)
-		}
+		a.removeStaleOf(key)
 		a.totals.keys++
 		if c == nil {
 			c = keyindex.NewChain(key)
-			a.addChain(c)
+			a.keys.addChain(c)
 		} else {
-			a.removeTombstone(c)
+			a.keys.removeTombstone(c)
 		}
 	}
 	if was := leaseOf(old); was|lease != 0 {
 		a.moveLease(c.Key(), was, lease)
 	}
-	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
+	v := keyindex.NewVersion(old, mod, uint32(a.keys.history.changes.n-a.mark), n, value)
 	a.totals.bytes += itemBytes(key, v)
 	a.totals.padding += paddingOf(key, v)
 	a.chargeQuotas(key, old, v)
@@ -83,7 +81,7 @@ func (a *applier) writeMarked(key string, c *keyindex.Chain, value []byte, lease
 		a.trackEvictable(c, old, v)
 	}
 	a.totals.sum += keepHash(key, v)
-	a.history.changes.push(c, v) // v is complete: Views may read it from here on
+	a.keys.history.changes.push(c, v) // v is complete: Views may read it from here on
 	a.reindex(c, v)
 	a.jobKeyChanged(c, int(cast.Bit(!old.Live())))
 	return v
@@ -96,7 +94,7 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 
 func (a *applier) eraseFor(reason keyindex.Reason, c *keyindex.Chain, old *keyindex.Version) {
 	a.meter(keyWork)
-	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.history.changes.n-a.mark), reason)
+	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.keys.history.changes.n-a.mark), reason)
 	if lease := old.Lease(); lease != 0 {
 		a.moveLease(c.Key(), lease, 0)
 	}
@@ -108,33 +106,29 @@ func (a *applier) eraseFor(reason keyindex.Reason, c *keyindex.Chain, old *keyin
 		a.trackEvictable(c, old, nil)
 	}
 	a.totals.sum -= hashOf(c.Key(), old)
-	a.history.changes.push(c, v)
-	a.addTombstone(c)
-	if len(a.indexes) > 0 {
-		a.erased = append(a.erased, c)
-	}
+	a.keys.history.changes.push(c, v)
+	a.keys.addTombstone(c)
+	a.indexes.noteErased(c)
 	a.jobKeyChanged(c, -1)
 }
 
 // undo reverts the current command's changes in reverse order.
 func (a *applier) undo() {
-	changes := &a.history.changes
+	changes := &a.keys.history.changes
 	for i := changes.n - 1; i >= a.mark; i-- {
 		undone := changes.at(i)
 		c, v := undone.chain, undone.v
-		a.chargeQuotas(c.Key(), v, v.Prev())
-		a.trackEvictable(c, v, v.Prev())
-		a.evicted -= cast.Bit(v.Evicted())
+		a.undoCharge(undone)
 		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
 			a.moveLease(c.Key(), is, was)
 		}
 		switch {
 		case v.Prev() == nil:
-			a.removeChain(c)
+			a.keys.removeChain(c)
 		case !v.Live():
-			a.removeTombstone(c)
+			a.keys.removeTombstone(c)
 		case !v.Prev().Live():
-			a.addTombstone(c)
+			a.keys.addTombstone(c)
 		}
 		if v.Prev() != nil {
 			c.Head.Store(v.Prev())
@@ -144,7 +138,6 @@ func (a *applier) undo() {
 	changes.truncate(a.mark)
 	a.undoIndexChanges()
 	a.ungrant()
-	a.unsettled.reset()
-	a.renewals = a.renewals[:0]
+	a.queues.undo()
 	a.totals, a.nextID = a.before, a.nextIDBefore
 }

@@ -65,7 +65,7 @@ func (a *applier) grantPerKeyLease(l lease) uint64 {
 	a.meter(deadlineWork + indexWork*cast.Bit(l.real()))
 	l.own, l.urgent = true, l.urgent && a.Settings.Level >= levels.Meter
 	id := a.grant(l)
-	a.granted = append(a.granted, id)
+	a.leases.granted = append(a.leases.granted, id)
 	return id
 }
 
@@ -73,10 +73,10 @@ func (a *applier) grantPerKeyLease(l lease) uint64 {
 // the end of the command, because writing a key again may end its old lease. So keys with a ttl can
 // be renewed even when the limit is reached. From levels.Data on, the quota limits them instead.
 func (a *applier) overLeases() *trivetpb.Problem {
-	if len(a.granted) == 0 || a.Settings.Level < levels.Shares || a.Settings.Level >= levels.Data {
+	if len(a.leases.granted) == 0 || a.Settings.Level < levels.Shares || a.Settings.Level >= levels.Data {
 		return nil
 	}
-	if n := a.leasesSharingLimit(false); n <= ledger.MaxLeases || n-a.endingOrphans() <= ledger.MaxLeases {
+	if n := a.leasesSharingLimit(false); n <= ledger.MaxLeases || n-a.leases.endingOrphans() <= ledger.MaxLeases {
 		return nil
 	}
 	return tooManyLeases(ledger.MaxLeases)
@@ -97,31 +97,31 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	}
 	fromReal := false
 	if from != 0 {
-		l, _ := a.leases.Get(from) // it exists, because the key is attached to it
+		l, _ := a.leases.byID.Get(from) // it exists, because the key is attached to it
 		fromReal = l.real()
 		l.run.keys.Remove(key)
 		if l.expires() {
-			a.datedKeys.Delete(key)
+			a.leases.datedKeys.Delete(key)
 		}
 		if l.own {
-			a.orphans = append(a.orphans, from)
+			a.leases.orphans = append(a.leases.orphans, from)
 		}
 	}
 	var l lease
 	if to != 0 {
-		l, _ = a.leases.Get(to) // the caller has checked that it exists
+		l, _ = a.leases.byID.Get(to) // the caller has checked that it exists
 		l.run.keys.Add(key)
 		if l.expires() {
-			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
+			a.leases.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
 			if l.deadlineMS <= a.unixMS {
-				a.writtenOverdue = append(a.writtenOverdue, key)
+				a.leases.writtenOverdue = append(a.leases.writtenOverdue, key)
 			}
 		}
 	}
 	if fromReal || l.real() {
 		a.moveRealKey(key, fromReal, to, &l)
 		if l.real() && l.realMS <= a.unixMS {
-			a.writtenOverdue = append(a.writtenOverdue, key)
+			a.leases.writtenOverdue = append(a.leases.writtenOverdue, key)
 		}
 	}
 }
@@ -129,30 +129,31 @@ func (a *applier) moveLease(key string, from, to uint64) {
 // endOrphans drops the per-key leases that the command has left without keys. It must run at the end of the
 // command, because until then a later txn operation or an undo may reattach a key.
 func (a *applier) endOrphans() {
-	for _, id := range a.orphans {
-		if l, ok := a.leases.Get(id); ok && l.run.keys.Len() == 0 {
+	for _, id := range a.leases.orphans {
+		if l, ok := a.leases.byID.Get(id); ok && l.run.keys.Len() == 0 {
 			a.meter(deadlineWork)
 			a.dropLease(id, l)
 		}
 	}
-	a.orphans = a.orphans[:0]
+	a.leases.orphans = a.leases.orphans[:0]
 }
 
-// ungrant removes the leases that an undone command created. undo must already have detached their keys.
+// ungrant removes the leases that an undone command created, and forgets its renewals. undo must already have
+// detached their keys.
 func (a *applier) ungrant() {
-	for _, id := range a.granted {
-		l, _ := a.leases.Get(id)
+	for _, id := range a.leases.granted {
+		l, _ := a.leases.byID.Get(id)
 		a.dropLease(id, l)
 	}
-	a.granted, a.orphans = a.granted[:0], a.orphans[:0]
+	a.leases.granted, a.leases.orphans, a.leases.renewals = a.leases.granted[:0], a.leases.orphans[:0], a.leases.renewals[:0]
 }
 
 // endingOrphans returns the number of leases that endOrphans would end now.
-func (a *applier) endingOrphans() (n int) {
-	ending := slices.Clone(a.orphans)
+func (room *leaseRoom) endingOrphans() (n int) {
+	ending := slices.Clone(room.orphans)
 	slices.Sort(ending)
 	for _, id := range slices.Compact(ending) {
-		if l, ok := a.leases.Get(id); ok && l.run.keys.Len() == 0 {
+		if l, ok := room.byID.Get(id); ok && l.run.keys.Len() == 0 {
 			n++
 		}
 	}

@@ -32,6 +32,9 @@ const (
 	namedChanges = 1024
 	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256
+	// Below levels.Meter, datedPerEntry limits the keys that an entry expires before its commands, and datedWork their work.
+	datedPerEntry = 512
+	datedWork     = EntryWork / 2
 )
 
 // grantUntil is like grantTTL, but the lease ends at a Unix time.
@@ -39,23 +42,23 @@ func (a *applier) grantUntil(unixMS uint64, delay bool) uint64 {
 	return a.grantPerKeyLease(lease{deadlineMS: unixMS, dated: true, delay: delay})
 }
 
-// expires reports whether the lease implements an expires_at, so that its keys are in state.datedKeys. The keys
+// expires reports whether the lease implements an expires_at, so that its keys are in leaseRoom.datedKeys. The keys
 // of a run_at are not, because no command has to wait for an overdue delay to end.
 func (l *lease) expires() bool { return l.dated && !l.delay }
 
 func (st *state) heapOf(l *lease) *ledger.DeadlineHeap {
 	if l.dated {
-		return &st.dates
+		return &st.leases.dates
 	}
 	return &st.Dues[l.run.due.Class]
 }
 
 // loadDatedKeys derives datedKeys for a state that was read from a snapshot.
-func (st *state) loadDatedKeys() {
-	for _, d := range st.dates.Of {
-		if l, _ := st.leases.Get(d.ID); l.expires() {
+func (room *leaseRoom) loadDatedKeys() {
+	for _, d := range room.dates.Of {
+		if l, _ := room.byID.Get(d.ID); l.expires() {
 			for _, key := range l.run.keys.All() {
-				st.datedKeys.Insert(key, datetree.Date{Deadline: d.DeadlineMS, Lease: d.ID})
+				room.datedKeys.Insert(key, datetree.Date{Deadline: d.DeadlineMS, Lease: d.ID})
 			}
 		}
 	}
@@ -63,11 +66,11 @@ func (st *state) loadDatedKeys() {
 
 // nextDate returns the earliest deadline of a dated lease, or never if there is none. Such deadlines do not
 // move, so the top of the heap needs no correction.
-func (st *state) nextDate() uint64 {
-	if len(st.dates.Of) == 0 {
+func (room *leaseRoom) nextDate() uint64 {
+	if len(room.dates.Of) == 0 {
 		return ledger.Never
 	}
-	return st.dates.Of[0].DeadlineMS
+	return room.dates.Of[0].DeadlineMS
 }
 
 // NextDate returns the Unix time in milliseconds of the earliest expires_at, run_at or real-time deadline of a
@@ -93,34 +96,34 @@ func (a *applier) expireDated() {
 
 func (a *applier) expireDatedUntil(work uint64) {
 	for a.budget.work < work && a.hasOverdue() {
-		if a.nextDate() <= a.nextReal() {
-			a.expireLease(a.dates.Of[0].ID)
+		if a.leases.nextDate() <= a.leases.nextReal() {
+			a.expireLease(a.leases.dates.Of[0].ID)
 		} else {
-			a.expireLease(a.real.keys.First().Lease)
+			a.expireLease(a.leases.real.keys.First().Lease)
 		}
 	}
 }
 
 // hasOverdue reports whether a deadline in Unix time is known to have passed.
 func (a *applier) hasOverdue() bool {
-	return a.nextDate() <= a.unixMS || a.unixMS != 0 && a.nextReal() <= a.wallTime().horizon()
+	return a.leases.nextDate() <= a.unixMS || a.unixMS != 0 && a.leases.nextReal() <= a.wallTime().horizon()
 }
 
 // mayBeOverdue reports whether a deadline in Unix time has passed, or might have because the time is unknown.
-func (st *state) mayBeOverdue(now WallTime) bool {
-	return mayBeDue(st.nextDate(), now.MajorityMS) || st.nextReal() <= now.horizon()
+func (room *leaseRoom) mayBeOverdue(now WallTime) bool {
+	return mayBeDue(room.nextDate(), now.MajorityMS) || room.nextReal() <= now.horizon()
 }
 
 // overdueLease returns the lease of a key that is overdue, or might be because the time is unknown. It returns 0
 // for any other key.
-func (st *state) overdueLease(key string, now WallTime) uint64 {
-	if d, ok := st.datedKeys.Get(key); ok && mayBeDue(d.Deadline, now.MajorityMS) {
+func (room *leaseRoom) overdueLease(key string, now WallTime) uint64 {
+	if d, ok := room.datedKeys.Get(key); ok && mayBeDue(d.Deadline, now.MajorityMS) {
 		return d.Lease
 	}
-	if st.nextReal() > now.horizon() {
+	if room.nextReal() > now.horizon() {
 		return 0
 	}
-	if d, ok := st.real.keys.Get(key); ok && d.Deadline <= now.horizon() {
+	if d, ok := room.real.keys.Get(key); ok && d.Deadline <= now.horizon() {
 		return d.Lease
 	}
 	return 0
@@ -128,16 +131,16 @@ func (st *state) overdueLease(key string, now WallTime) uint64 {
 
 // expireOverdueKeysOf expires the overdue keys that op could see, and reports whether none is left.
 func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
-	if op == nil || !a.mayBeOverdue(a.wallTime()) {
+	if op == nil || !a.leases.mayBeOverdue(a.wallTime()) {
 		return true
 	}
-	keys, all := a.overdue(a.wallTime(), op)
+	keys, all := a.leases.overdue(a.wallTime(), op)
 	if a.unixMS == 0 {
 		return len(keys) == 0
 	}
 	// This command will be deferred in any case. Expire some of its keys, so that its retry makes progress,
 	// unless the entry is already large.
-	if !all && a.history.changes.n-a.first > namedChanges {
+	if !all && a.keys.changeCount()-a.first > namedChanges {
 		return false
 	}
 	a.expireKeys(keys)
@@ -147,42 +150,45 @@ func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
 // expireKeys expires those of the keys that are overdue.
 func (a *applier) expireKeys(keys []string) {
 	for _, key := range keys {
-		if id := a.overdueLease(key, a.wallTime()); id != 0 && a.unixMS != 0 {
+		if id := a.leases.overdueLease(key, a.wallTime()); id != 0 && a.unixMS != 0 {
 			a.expireLease(id)
 		}
 	}
 }
 
+// expireWrittenOverdue ends an entry. It expires the keys that were overdue when the entry wrote them.
+func (a *applier) expireWrittenOverdue() { a.expireKeys(a.leases.writtenOverdue) }
+
 // conflictsWithOverdue defers a command that took a unique value of an overdue key. That key expires once
 // the command is undone.
 func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
-	if len(a.indexChanges) == 0 || !a.mayBeOverdue(a.wallTime()) {
+	if a.indexes.changeCount() == 0 || !a.leases.mayBeOverdue(a.wallTime()) {
 		return nil
 	}
-	for _, change := range a.indexChanges {
-		x := change.index
-		if x.violation(change.new, a.maybeDuplicate) != trivetpb.Code_NOT_UNIQUE {
-			continue
-		}
-		for values := range x.entriesIn(change.new.values) {
-			// Two holders suffice: with more, the command's own writes conflict with each other.
-			holders, n := x.holders(values)
-			for _, holder := range holders[:n] {
-				if a.overdueLease(holder.Key(), a.wallTime()) != 0 && holder.Newest().Mod <= a.revision {
-					a.conflicting = append(a.conflicting, holder.Key())
-				}
-			}
+	for holder := range a.indexes.duplicates {
+		if a.leases.overdueLease(holder.Key(), a.wallTime()) != 0 && holder.Newest().Mod <= a.revision {
+			a.leases.conflicting = append(a.leases.conflicting, holder.Key())
 		}
 	}
-	if len(a.conflicting) == 0 {
+	if len(a.leases.conflicting) == 0 {
 		return nil
 	}
 	return trivetpb.NewDeferral()
 }
 
+// expireConflicting expires the keys that conflictsWithOverdue has found, and reports whether there were any.
+func (a *applier) expireConflicting() bool {
+	if len(a.leases.conflicting) == 0 {
+		return false
+	}
+	a.expireKeys(a.leases.conflicting)
+	a.leases.conflicting = nil
+	return true
+}
+
 // overdue returns the overdue keys that op names. all is false if the ranges of op have more than datedPerRange
 // of them. While the time is unknown, a put may overwrite the key of a real-time TTL that might be overdue.
-func (st *state) overdue(now WallTime, op *trivetpb.Op) (keys []string, all bool) {
+func (room *leaseRoom) overdue(now WallTime, op *trivetpb.Op) (keys []string, all bool) {
 	ranged := 0
 	collect := func(dates *datetree.Tree, horizon uint64, skipOverwrites bool) bool {
 		return dates.Earliest() > horizon || yieldNamed(op, skipOverwrites, func(key []byte, r *trivetpb.KeyRange) bool {
@@ -201,7 +207,7 @@ func (st *state) overdue(now WallTime, op *trivetpb.Op) (keys []string, all bool
 			return true
 		})
 	}
-	all = collect(&st.datedKeys, cmp.Or(now.MajorityMS, MaxUnixMS), false) && collect(&st.real.keys, now.horizon(), now.MajorityMS == 0)
+	all = collect(&room.datedKeys, cmp.Or(now.MajorityMS, MaxUnixMS), false) && collect(&room.real.keys, now.horizon(), now.MajorityMS == 0)
 	return keys, all
 }
 
@@ -215,10 +221,10 @@ func (s *Store) MayBeOverdue(now WallTime) bool {
 func (s *Store) Overdue(now WallTime, op *trivetpb.Op) []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !s.state.mayBeOverdue(now) {
+	if !s.state.leases.mayBeOverdue(now) {
 		return nil
 	}
-	keys, _ := s.state.overdue(now, op)
+	keys, _ := s.state.leases.overdue(now, op)
 	return keys
 }
 
@@ -314,4 +320,10 @@ func checkDate(name string, unixMS uint64, combined bool, others string) *trivet
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "%s cannot be used with %s", name, others)
 	}
 	return nil
+}
+
+func (a *applier) expireDatedFixed() {
+	for keys := 0; keys < datedPerEntry && a.budget.work < datedWork && a.leases.nextDate() <= a.unixMS; {
+		keys += max(1, a.expireLease(a.leases.dates.Of[0].ID))
+	}
 }

@@ -18,7 +18,7 @@ func TestNothingExpiresEarly(t *testing.T) {
 	counts := func() []uint64 {
 		st := s.Stats()
 		upload := uint64(0)
-		if s.state.upload != nil {
+		if s.state.snapshots.upload != nil {
 			upload = 1
 		}
 		return []uint64{st.Leases, st.Waiters, st.Sessions, st.Answers, upload}

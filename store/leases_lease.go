@@ -87,7 +87,7 @@ func (a *applier) leaseGrant(c *trivetpb.LeaseGrant, result *trivetpb.Result) *t
 	id := c.Id
 	if id == 0 {
 		id = a.GenerateID()
-	} else if _, taken := a.leases.Get(id); taken {
+	} else if _, taken := a.leases.byID.Get(id); taken {
 		return trivetpb.Problemf(trivetpb.Code_LEASE_EXISTS, "lease %d already exists", id)
 	}
 	a.addLease(id, lease{ttlMS: c.TtlMs, deadlineMS: ledger.After(a.ClockMS, c.TtlMs), owner: a.OwnerName()})
@@ -137,7 +137,7 @@ func setLeaseResult(result *trivetpb.Result, id, ttlMS, deleted uint64) {
 }
 
 func (a *applier) findLease(id uint64) (lease, *trivetpb.Problem) {
-	l, ok := a.leases.Get(id)
+	l, ok := a.leases.byID.Get(id)
 	if !ok {
 		return l, trivetpb.Problemf(trivetpb.Code_LEASE_NOT_FOUND, "there is no lease %d", id)
 	}
@@ -162,13 +162,13 @@ func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 func (st *state) leasesSharingLimit(ofLock bool) int {
 	switch {
 	case st.Settings.Level < levels.Shares:
-		return st.leases.Len()
+		return st.leases.byID.Len()
 	case ofLock:
-		return st.locks.Len() // each lock has one lease
+		return st.leases.locks.Len() // each lock has one lease
 	case st.Settings.Level >= levels.Data:
-		return st.leases.Len() - st.locks.Len() - st.totals.ttls
+		return st.leases.byID.Len() - st.leases.locks.Len() - st.totals.ttls
 	}
-	return st.leases.Len() - st.locks.Len() // including those of instances
+	return st.leases.byID.Len() - st.leases.locks.Len() // including those of instances
 }
 
 func tooManyLeases(n int) *trivetpb.Problem {
@@ -208,10 +208,10 @@ func (st *state) addLease(id uint64, l lease) {
 // scheduleLease adds a lease whose run is already set, and may have keys, and schedules its deadline.
 func (st *state) scheduleLease(id uint64, l lease) {
 	l.run.due = ledger.Due{DeadlineMS: l.deadlineMS, Kind: ledger.DueLease, Class: l.class(), ID: id}
-	st.leases.Set(id, l)
+	st.leases.byID.Set(id, l)
 	st.heapOf(&l).Push(&l.run.due)
 	if l.provisional {
-		btrees.Of(&st.real.provisional).Set(id, struct{}{})
+		btrees.Of(&st.leases.real.provisional).Set(id, struct{}{})
 	}
 	st.countLease(&l, 1)
 	st.totals.rest += l.hash(id)
@@ -232,7 +232,7 @@ func (st *state) replaceLease(id uint64, old, l lease) {
 		st.Dues.Remove(&l.run.due)
 		st.Dues.Push(&l.run.due)
 	}
-	st.leases.Set(id, l)
+	st.leases.byID.Set(id, l)
 }
 
 // dropLease removes a lease that has no keys.
@@ -240,10 +240,10 @@ func (st *state) dropLease(id uint64, l lease) {
 	st.totals.rest -= l.hash(id)
 	st.heapOf(&l).Remove(&l.run.due)
 	if l.provisional {
-		btrees.Of(&st.real.provisional).Delete(id)
+		btrees.Of(&st.leases.real.provisional).Delete(id)
 	}
 	st.countLease(&l, -1)
-	st.leases.Remove(id)
+	st.leases.byID.Remove(id)
 }
 
 // endLease deletes a lease's keys in key order, removes the lease, and releases its lock or removes its pool
@@ -251,10 +251,10 @@ func (st *state) dropLease(id uint64, l lease) {
 func (a *applier) endLease(id uint64, l lease) uint64 {
 	keys := l.run.keys.All() // a copy, because erase removes them from the set one by one
 	for _, key := range keys {
-		c := a.table.Find(key)
+		c := a.keys.find(key)
 		a.erase(c, c.Newest())
 	}
-	a.orphans = a.orphans[:0] // erase may have listed the lease as an orphan, but it is dropped here
+	a.leases.orphans = a.leases.orphans[:0] // erase may have listed the lease as an orphan, but it is dropped here
 	a.dropLease(id, l)
 	if l.delay || a.Settings.Level >= levels.Groups { // a client may have attached a job's delayed/ID to another kind of lease
 		for _, key := range keys {
@@ -270,7 +270,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	return uint64(len(keys))
 }
 
-// generateLeaseID is like generateID, except that the delays of jobs get ascending IDs. Leases with the same
+// generateLeaseID is like GenerateID, except that the delays of jobs get ascending IDs. Leases with the same
 // deadline expire in ID order, so jobs that are due together become ready in commit order.
 func (st *state) generateLeaseID(l *lease) uint64 {
 	const first = 1 << 40 // above the IDs that people type
@@ -284,7 +284,24 @@ func (st *state) generateLeaseID(l *lease) uint64 {
 	return st.GenerateID()
 }
 
-func (st *state) LeaseTimes(id uint64) (ttlMS, deadlineMS uint64) {
-	l, _ := st.leases.Get(id)
+// LeaseTimes implements pools.Leases.
+func (room *leaseRoom) LeaseTimes(id uint64) (ttlMS, deadlineMS uint64) {
+	l, _ := room.byID.Get(id)
 	return l.ttlMS, l.deadlineMS
+}
+
+// expireLease ends a lease, and returns the number of its keys. The expiry gets a revision of its own, so a
+// watcher sees the keys of one lease deleted together, whatever else was due. If the lease implements an
+// outdated retention of a dead letter, expireLease rewrites that key instead (replaceOutdatedRetention).
+func (a *applier) expireLease(id uint64) int {
+	a.meter(deadlineWork)
+	l, _ := a.leases.byID.Get(id)
+	if a.replaceOutdatedRetention(l) {
+		return 1
+	}
+	a.expiring = true
+	keys := a.endLease(id, l)
+	a.expiring = false
+	a.commitChanges()
+	return int(keys)
 }

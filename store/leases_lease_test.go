@@ -15,7 +15,7 @@ import (
 )
 
 func lastChange(s *Store) *keyindex.Version {
-	changes := &s.state.history.changes
+	changes := &s.state.keys.history.changes
 	return changes.at(changes.n - 1).v
 }
 
@@ -64,8 +64,8 @@ func TestRevokingALeaseDeletesItsKeysInOneRevision(t *testing.T) {
 	r := fine(t, s, 0, revoke(lease))
 	require.EqualValues(t, 2, r.GetLease().Deleted)
 	require.Equal(t, revision+1, r.Revision, "all its keys at one revision")
-	n := s.state.history.changes.n
-	require.Equal(t, []string{"a", "b"}, []string{s.state.history.changes.at(n - 2).chain.Key(), s.state.history.changes.at(n - 1).chain.Key()})
+	n := s.state.keys.history.changes.n
+	require.Equal(t, []string{"a", "b"}, []string{s.state.keys.history.changes.at(n - 2).chain.Key(), s.state.keys.history.changes.at(n - 1).chain.Key()})
 	require.False(t, lastChange(s).Expired(), "somebody deleted them")
 	empty := fine(t, s, 0, grant(5000)).GetLease().Lease
 	r = fine(t, s, 0, revoke(empty))

@@ -54,7 +54,7 @@ func (w *waiter) hash(token uint64) uint64 {
 
 func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) *trivetpb.Problem {
 	name := cast.String(c.Name)
-	l, held := a.locks.Get(name)
+	l, held := a.leases.locks.Get(name)
 	if held && a.continueWait(c, name, l, result) {
 		return nil
 	}
@@ -68,14 +68,14 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 		}
 		a.nextToken++
 		l = a.hold(name, lock{}, a.nextToken, c.Owner, a.Account, c.TtlMs)
-		a.setHolderResult(result, l)
+		a.leases.setHolderResult(result, l)
 		return nil
 	case c.WaitMs == 0:
 		p := trivetpb.Problemf(trivetpb.Code_LOCKED, "the lock is held with token %d", l.token)
-		p.Holder = a.holder(l)
+		p.Holder = a.leases.holder(l)
 		return p
 	case !a.Fits(ledger.SharedWaiters, a.Account, 1):
-		return a.WithTokenUsage(ledger.SharedWaiters, a.Account, trivetpb.Problemf(trivetpb.Code_OVERLOADED, "too many requests are waiting for locks (%d)", a.waiters.Len()))
+		return a.WithTokenUsage(ledger.SharedWaiters, a.Account, trivetpb.Problemf(trivetpb.Code_OVERLOADED, "too many requests are waiting for locks (%d)", a.leases.waiters.Len()))
 	}
 	if p := a.roomForLock(c); p != nil {
 		return p
@@ -83,7 +83,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 	a.nextToken++
 	w := waiter{lock: name, owner: c.Owner, account: a.Account, ttlMS: c.TtlMs, deadlineMS: ledger.After(a.ClockMS, c.WaitMs)}
 	a.addWaiter(name, l, a.nextToken, w)
-	a.changedTokens = append(a.changedTokens, a.nextToken)
+	a.leases.changedTokens = append(a.leases.changedTokens, a.nextToken)
 	a.setWaiterResult(result, a.nextToken, &w)
 	return nil
 }
@@ -97,7 +97,7 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	}
 	earlier := a.sessions.ResultOf(&a.Origin, cast.String(c.Continues), func(r *trivetpb.Result) bool {
 		token := r.GetLock().GetHolder().GetToken()
-		w, _ := a.waiters.Get(token)
+		w, _ := a.leases.waiters.Get(token)
 		return token == l.token || w.lock == name
 	})
 	if earlier == nil {
@@ -105,10 +105,10 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	}
 	token := earlier.GetLock().GetHolder().GetToken()
 	if token != 0 && l.token == token {
-		a.setHolderResult(result, l)
+		a.leases.setHolderResult(result, l)
 		return true
 	}
-	w, waits := a.waiters.Get(token)
+	w, waits := a.leases.waiters.Get(token)
 	if !waits || w.lock != name {
 		return false
 	}
@@ -135,9 +135,9 @@ func (a *applier) lockKeepAlive(c *trivetpb.LockKeepAlive, result *trivetpb.Resu
 	if p != nil {
 		return p
 	}
-	held, _ := a.leases.Get(l.lease)
+	held, _ := a.leases.byID.Get(l.lease)
 	a.renew(l.lease, held)
-	a.setHolderResult(result, l)
+	a.leases.setHolderResult(result, l)
 	return nil
 }
 
@@ -147,19 +147,19 @@ func (a *applier) lockRelease(c *trivetpb.LockRelease, result *trivetpb.Result) 
 	if p != nil {
 		return p
 	}
-	held, _ := a.leases.Get(l.lease)
+	held, _ := a.leases.byID.Get(l.lease)
 	a.endLease(l.lease, held)
 	result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{}}
 	return nil
 }
 
 func (a *applier) lockCancel(c *trivetpb.LockCancel, result *trivetpb.Result) *trivetpb.Problem {
-	w, waits := a.waiters.Get(c.Token)
+	w, waits := a.leases.waiters.Get(c.Token)
 	if waits && w.lock == cast.String(c.Name) {
 		if c.DeadlineMs != 0 && c.DeadlineMs != w.deadlineMS && a.Settings.Level >= levels.Continues {
 			return trivetpb.Problemf(trivetpb.Code_GUARD_FAILED, "another request has taken over the place in the queue")
 		}
-		a.leaveQueue(c.Token, w)
+		a.leaveQueue(c.Token)
 		result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{}}
 		return nil
 	}
@@ -170,13 +170,13 @@ func (a *applier) lockCancel(c *trivetpb.LockCancel, result *trivetpb.Result) *t
 	if p != nil {
 		return p
 	}
-	a.setHolderResult(result, l)
+	a.leases.setHolderResult(result, l)
 	return nil
 }
 
 // heldWith returns the lock if it is held with the token.
 func (st *state) heldWith(name []byte, token uint64) (lock, *trivetpb.Problem) {
-	l, held := st.locks.Get(cast.String(name))
+	l, held := st.leases.locks.Get(cast.String(name))
 	switch {
 	case !held:
 		return l, trivetpb.Problemf(trivetpb.Code_GUARD_FAILED, "nobody holds the lock %q", st.nameForDetail(name))
@@ -197,13 +197,13 @@ func (st *state) nameForDetail(name []byte) []byte {
 	return append(name[:maxNameInDetail:maxNameInDetail], "…"...)
 }
 
-func (st *state) holder(l lock) *trivetpb.LockHolder {
-	held, _ := st.leases.Get(l.lease)
+func (room *leaseRoom) holder(l lock) *trivetpb.LockHolder {
+	held, _ := room.byID.Get(l.lease)
 	return &trivetpb.LockHolder{Token: l.token, Lease: l.lease, Owner: l.owner, TtlMs: held.ttlMS}
 }
 
-func (a *applier) setHolderResult(result *trivetpb.Result, l lock) {
-	result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{Holder: a.holder(l)}}
+func (room *leaseRoom) setHolderResult(result *trivetpb.Result, l lock) {
+	result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{Holder: room.holder(l)}}
 }
 
 // hold grants the lock to a token. The caller must have checked the limit on leases.
@@ -211,12 +211,12 @@ func (a *applier) hold(name string, l lock, token uint64, owner, account string,
 	l.token, l.owner = token, owner
 	l.lease = a.grant(lease{ttlMS: ttlMS, lock: name, owner: account})
 	a.setLock(name, account, l)
-	a.changedTokens = append(a.changedTokens, token)
+	a.leases.changedTokens = append(a.leases.changedTokens, token)
 	return l
 }
 
 func (st *state) setLock(name, account string, l lock) {
-	st.locks.Set(name, l)
+	st.leases.locks.Set(name, l)
 	st.totals.rest += l.hash(name)
 	st.Shares[ledger.SharedLockBytes].Add(account, int64(lockBytes(name, l.owner)))
 }
@@ -224,38 +224,39 @@ func (st *state) setLock(name, account string, l lock) {
 // lockEnded passes a lock whose lease has ended to the first waiter, with a new lease for its full TTL. That
 // needs no limit check, because it replaces the old lease.
 func (a *applier) lockEnded(name, account string) {
-	l, _ := a.locks.Get(name)
-	a.changedTokens = append(a.changedTokens, l.token)
+	l, _ := a.leases.locks.Get(name)
+	a.leases.changedTokens = append(a.leases.changedTokens, l.token)
 	a.totals.rest -= l.hash(name)
 	a.Shares[ledger.SharedLockBytes].Add(account, -int64(lockBytes(name, l.owner)))
 	if l.queue != nil {
 		if token, _, waits := btrees.Of(l.queue).Min(); waits {
-			w, _ := a.waiters.Get(token)
+			w, _ := a.leases.waiters.Get(token)
 			a.dropWaiter(token, w, l)
 			a.hold(name, l, token, w.owner, w.account, w.ttlMS)
 			return
 		}
 	}
-	a.locks.Remove(name)
+	a.leases.locks.Remove(name)
 }
 
 // leaveQueue removes a waiter that did not get the lock.
-func (a *applier) leaveQueue(token uint64, w waiter) {
-	l, _ := a.locks.Get(w.lock) // it exists, because it has a waiter
+func (a *applier) leaveQueue(token uint64) {
+	w, _ := a.leases.waiters.Get(token)
+	l, _ := a.leases.locks.Get(w.lock) // it exists, because it has a waiter
 	a.dropWaiter(token, w, l)
-	a.changedTokens = append(a.changedTokens, token)
+	a.leases.changedTokens = append(a.leases.changedTokens, token)
 }
 
 // addWaiter adds a waiting request. Its token determines its position in the queue.
 func (st *state) addWaiter(name string, l lock, token uint64, w waiter) {
 	if l.queue == nil {
 		l.queue = new(btrees.Map[uint64, struct{}])
-		st.locks.Set(name, l)
+		st.leases.locks.Set(name, l)
 	}
 	btrees.Of(l.queue).Set(token, struct{}{})
 	w.due = &ledger.Due{DeadlineMS: w.deadlineMS, Kind: ledger.DueWaiter, ID: token}
 	st.Dues.Push(w.due)
-	st.waiters.Set(token, w)
+	st.leases.waiters.Set(token, w)
 	st.totals.rest += w.hash(token)
 	st.countWaiter(&w, 1)
 }
@@ -263,7 +264,7 @@ func (st *state) addWaiter(name string, l lock, token uint64, w waiter) {
 func (st *state) dropWaiter(token uint64, w waiter, l lock) {
 	btrees.Of(l.queue).Delete(token)
 	st.Dues.Remove(w.due)
-	st.waiters.Remove(token)
+	st.leases.waiters.Remove(token)
 	st.totals.rest -= w.hash(token)
 	st.countWaiter(&w, -1)
 }

@@ -36,7 +36,7 @@ type LockInfo struct {
 func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	l, held := s.state.locks.Get(name)
+	l, held := s.state.leases.locks.Get(name)
 	if !held {
 		return LockInfo{}, false
 	}
@@ -48,7 +48,7 @@ func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 			if len(info.Queue) >= queueLimit {
 				return false
 			}
-			w, _ := s.state.waiters.Get(token)
+			w, _ := s.state.leases.waiters.Get(token)
 			info.Queue = append(info.Queue, LockHolder{
 				Token: token, Owner: w.owner, TTLMS: w.ttlMS, RemainingMS: s.state.Remaining(w.deadlineMS),
 			})
@@ -64,7 +64,7 @@ func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	btrees.Of(s.state.locks.Map).Ascend(max(prefix, after), func(name string, l lock) bool {
+	btrees.Of(s.state.leases.locks.Map).Ascend(max(prefix, after), func(name string, l lock) bool {
 		switch {
 		case name == after: // an empty after matches nothing, because names are not empty
 			return true
@@ -86,7 +86,7 @@ func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more b
 }
 
 func (st *state) lockHolder(l lock) LockHolder {
-	held, _ := st.leases.Get(l.lease)
+	held, _ := st.leases.byID.Get(l.lease)
 	return LockHolder{
 		Token: l.token, Lease: l.lease, Owner: l.owner, TTLMS: held.ttlMS, RemainingMS: st.Remaining(held.deadlineMS),
 	}
@@ -123,16 +123,16 @@ func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool
 	if token > s.state.nextToken || s.Loading() {
 		return LockHolder{}, true, nil // this member has not applied the request yet, or is loading a snapshot
 	}
-	if w, ok := s.state.waiters.Get(token); ok && w.lock == name {
+	if w, ok := s.state.leases.waiters.Get(token); ok && w.lock == name {
 		return LockHolder{}, true, nil
 	}
-	l, held := s.state.locks.Get(name)
+	l, held := s.state.leases.locks.Get(name)
 	if held && l.token == token {
 		return s.state.lockHolder(l), false, nil
 	}
 	p := trivetpb.Problemf(trivetpb.Code_LOCKED, "token %d neither holds the lock nor waits for it any more", token)
 	if held {
-		p.Holder = s.state.holder(l)
+		p.Holder = s.state.leases.holder(l)
 	}
 	return LockHolder{}, false, p
 }

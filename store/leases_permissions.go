@@ -28,7 +28,7 @@ func (a *applier) mayAttach(op *trivetpb.Op, checked *[]uint64) *trivetpb.Proble
 }
 
 func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
-	l, ok := a.leases.Get(id)
+	l, ok := a.leases.byID.Get(id)
 	if !ok {
 		return nil // findLease reports the missing lease
 	}
@@ -44,7 +44,7 @@ func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 // mayEndLease is mayUseLease for a revocation, which also deletes the lease's keys. Anyone may use a lease that
 // was granted without a token, but revoking it requires write permission for its keys.
 func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
-	if l, ok := a.leases.Get(id); ok && l.owner == "" && l.lock == "" && l.pool == "" {
+	if l, ok := a.leases.byID.Get(id); ok && l.owner == "" && l.lock == "" && l.pool == "" {
 		if a.meter(uint64(l.run.keys.Len())); !l.keysWritableBy(a.Caller) {
 			return a.Caller.DenyLease(id)
 		}

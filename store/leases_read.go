@@ -42,7 +42,7 @@ func (l *LeaseInfo) LimitRemaining(nowMS uint64) {
 func (s *Store) Lease(id uint64) (LeaseInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	l, ok := s.state.leases.Get(id)
+	l, ok := s.state.leases.byID.Get(id)
 	if !ok {
 		return LeaseInfo{}, false
 	}
@@ -100,7 +100,7 @@ func (v *View) RenewableTTLMS(lease uint64) uint64 {
 func (s *Store) LeaseKeys(id uint64, limit int) (keys []string, more bool, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	l, ok := s.state.leases.Get(id)
+	l, ok := s.state.leases.byID.Get(id)
 	if !ok {
 		return nil, false, false
 	}
@@ -122,7 +122,7 @@ func (s *Store) Leases(after uint64, limit int) (infos []LeaseInfo, more bool) {
 	if after == ledger.Never {
 		return nil, false
 	}
-	btrees.Of(s.state.leases.Map).Ascend(after+1, func(id uint64, l lease) bool {
+	btrees.Of(s.state.leases.byID.Map).Ascend(after+1, func(id uint64, l lease) bool {
 		if more = len(infos) >= limit; more {
 			return false
 		}

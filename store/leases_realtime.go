@@ -95,13 +95,13 @@ func (l *lease) restartWork() uint64 {
 func (st *state) replaceRealTTL(id uint64, old, l lease) {
 	st.replaceLease(id, old, l)
 	if old.provisional && !l.provisional {
-		btrees.Of(&st.real.provisional).Delete(id)
+		btrees.Of(&st.leases.real.provisional).Delete(id)
 	} else if l.provisional {
-		btrees.Of(&st.real.provisional).Set(id, struct{}{})
+		btrees.Of(&st.leases.real.provisional).Set(id, struct{}{})
 	}
 	if l.realMS != old.realMS {
 		l.run.keys.Ascend("", func(key string) bool {
-			st.real.keys.Update(key, datetree.Date{Deadline: l.realMS, Lease: id})
+			st.leases.real.keys.Update(key, datetree.Date{Deadline: l.realMS, Lease: id})
 			return true
 		})
 	}
@@ -111,17 +111,17 @@ func (st *state) replaceRealTTL(id uint64, old, l lease) {
 func (st *state) moveRealKey(key string, fromReal bool, id uint64, to *lease) {
 	switch date := (datetree.Date{Deadline: to.realMS, Lease: id}); {
 	case !to.real():
-		st.real.keys.Delete(key)
+		st.leases.real.keys.Delete(key)
 		st.totals.realKeys--
 	case fromReal:
-		st.real.keys.Update(key, date)
+		st.leases.real.keys.Update(key, date)
 	default:
-		st.real.keys.Insert(key, date)
+		st.leases.real.keys.Insert(key, date)
 		st.totals.realKeys++
 	}
 }
 
-func (st *state) hasProvisional() bool { return btrees.Of(&st.real.provisional).Len() > 0 }
+func (room *leaseRoom) hasProvisional() bool { return btrees.Of(&room.real.provisional).Len() > 0 }
 
 // HasProvisional reports whether any TTL still needs an entry with a known WallTime, because it started
 // without one. It does not lock.
@@ -130,9 +130,9 @@ func (s *Store) HasProvisional() bool { return s.provisional.Load() }
 // settleUntil settles provisional deadlines until the command's work reaches until. The replicated clock never
 // runs fast, so at least as much of a TTL remains on it as in real time.
 func (a *applier) settleUntil(until uint64) {
-	for a.wallTime().known() && a.hasProvisional() && a.budget.work < until {
-		id, _, _ := btrees.Of(&a.real.provisional).Min()
-		old, _ := a.leases.Get(id)
+	for a.wallTime().known() && a.leases.hasProvisional() && a.budget.work < until {
+		id, _, _ := btrees.Of(&a.leases.real.provisional).Min()
+		old, _ := a.leases.byID.Get(id)
 		a.meter(deadlineWork + old.restartWork())
 		l := old
 		l.realMS, l.provisional = min(l.realMS, a.realDeadline(l)), false
@@ -147,7 +147,7 @@ const MaxExtended = 400
 // are later already. It skips the leases that have ended.
 func (a *applier) extend(ids []uint64) {
 	for _, id := range ids[:min(len(ids), MaxExtended)] {
-		if old, _ := a.leases.Get(id); old.real() {
+		if old, _ := a.leases.byID.Get(id); old.real() {
 			a.meter(deadlineWork + old.restartWork())
 			l := old
 			l.realMS = max(l.realMS, a.realDeadline(l))
@@ -173,16 +173,16 @@ func (v *View) TTLsSince(unixMS uint64) (ids []uint64) {
 }
 
 // nextReal returns the earliest real-time deadline of a TTL, or never if there is none.
-func (st *state) nextReal() uint64 { return st.real.keys.Earliest() }
+func (room *leaseRoom) nextReal() uint64 { return room.real.keys.Earliest() }
 
 // readyToRenew expires the real-time TTL that a keep-alive names if it is overdue. It returns false if that
 // cannot be decided, because the time is unknown.
 func (a *applier) readyToRenew(c *trivetpb.LeaseKeepAlive) bool {
 	horizon := a.wallTime().horizon()
-	if c == nil || a.nextReal() > horizon {
+	if c == nil || a.leases.nextReal() > horizon {
 		return true
 	}
-	if l, _ := a.leases.Get(c.Lease); !l.real() || l.realMS > horizon {
+	if l, _ := a.leases.byID.Get(c.Lease); !l.real() || l.realMS > horizon {
 		return true
 	}
 	if a.unixMS != 0 {

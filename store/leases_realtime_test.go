@@ -79,7 +79,7 @@ func TestProvisionalDeadlinesAreSettledInBoundedSteps(t *testing.T) {
 		require.Less(t, s.Work(), uint64(EntryWork))
 	}
 	require.False(t, s.MayBeOverdue(exactly(1_050_000)))
-	require.Len(t, slices.Collect(s.state.real.keys.Due("", "", 1_050_001)), 5000)
+	require.Len(t, slices.Collect(s.state.leases.real.keys.Due("", "", 1_050_001)), 5000)
 }
 
 func TestATouchRestartsTheDeadlineOfEveryKeyOfATTL(t *testing.T) {

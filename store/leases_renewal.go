@@ -22,15 +22,15 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 		}
 		a.meter(l.restartWork())
 	}
-	a.renewals = append(a.renewals, leaseRenewal{id, l.ttlMS})
+	a.leases.renewals = append(a.leases.renewals, leaseRenewal{id, l.ttlMS})
 	return nil
 }
 
 func (a *applier) commitRenewals() {
-	for _, r := range a.renewals {
-		if l, ok := a.leases.Get(r.lease); ok && !l.dated { // the command may have deleted the lease's key
+	for _, r := range a.leases.renewals {
+		if l, ok := a.leases.byID.Get(r.lease); ok && !l.dated { // the command may have deleted the lease's key
 			a.restart(r.lease, l, r.ttlMS)
 		}
 	}
-	a.renewals = a.renewals[:0]
+	a.leases.renewals = a.leases.renewals[:0]
 }

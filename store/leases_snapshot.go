@@ -79,7 +79,7 @@ func (in *nonKeyReader) attach(id uint64, key string) (_ lease, keys int) {
 		ttl.keys++
 		return lease{own: true}, int(ttl.keys)
 	}
-	l, ok := in.rest.leases.Get(id)
+	l, ok := in.rest.leases.byID.Get(id)
 	switch {
 	case !ok:
 		return l, 0
@@ -140,9 +140,9 @@ func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	}
 	in.rest.addLease(m.Id, l)
 	if in.keep != keepAll && l.lock != "" {
-		l, _ = in.rest.leases.Get(m.Id)
+		l, _ = in.rest.leases.byID.Get(m.Id)
 		l.lock = in.lockName(m.Lock)
-		in.rest.leases.Set(m.Id, l)
+		in.rest.leases.byID.Set(m.Id, l)
 	}
 	return ""
 }
@@ -158,7 +158,7 @@ func (in *nonKeyReader) addLock(m *trivetpb.SnapshotLock) string {
 			return "a lock has no holder"
 		}
 	} else {
-		l, ok := in.rest.leases.Get(h.Lease)
+		l, ok := in.rest.leases.byID.Get(h.Lease)
 		switch {
 		case checkLockName(m.Name) != nil || name <= in.lastLock:
 			return "a lock's name is not after the one before"
@@ -192,7 +192,7 @@ func (in *nonKeyReader) addLock(m *trivetpb.SnapshotLock) string {
 		in.lastToken = w.Waiter.Token
 		waits := waiter{lock: name, owner: w.Waiter.Owner, account: w.Account, ttlMS: w.Waiter.TtlMs, deadlineMS: w.DeadlineMs}
 		if in.keep == keepAll {
-			l, _ := in.rest.locks.Get(name)
+			l, _ := in.rest.leases.locks.Get(name)
 			in.rest.addWaiter(name, l, w.Waiter.Token, waits)
 		} else {
 			in.rest.totals.rest += waits.hash(w.Waiter.Token)
@@ -211,30 +211,30 @@ func (in *nonKeyReader) validHolder(h *trivetpb.LockHolder) bool {
 }
 
 func (in *nonKeyReader) BindLease(id uint64, pool string, instance uint64) bool {
-	l, ok := in.rest.leases.Get(id)
+	l, ok := in.rest.leases.byID.Get(id)
 	if !ok || l.pool != pool || l.instance != 0 {
 		return false
 	}
 	in.rest.totals.rest -= l.hash(id)
 	l.instance = instance
 	in.rest.totals.rest += l.hash(id)
-	in.rest.leases.Set(id, l)
+	in.rest.leases.byID.Set(id, l)
 	return true
 }
 
 // moveLeases gives st the leases that outlast a restore, with deadlines on its clock. It reuses their memory,
 // because every key may have one.
 func (in *snapshotReader) moveLeases(st *state) {
-	st.leases, in.rest.leases = in.rest.leases, st.leases
+	st.leases.byID, in.rest.leases.byID = in.rest.leases.byID, st.leases.byID
 	for class := range st.Dues {
 		st.Dues[class].Of = in.rest.Dues[class].Of[:0]
 	}
-	st.dates.Of = in.rest.dates.Of[:0]
-	st.real, st.totals.realKeys = in.rest.real, in.rest.totals.realKeys
-	for i := 0; i < st.leases.Len(); {
-		id, l, _ := btrees.Of(st.leases.Map).GetAt(i)
+	st.leases.dates.Of = in.rest.leases.dates.Of[:0]
+	st.leases.real, st.totals.realKeys = in.rest.leases.real, in.rest.totals.realKeys
+	for i := 0; i < st.leases.byID.Len(); {
+		id, l, _ := btrees.Of(st.leases.byID.Map).GetAt(i)
 		if l.holds() {
-			st.leases.Remove(id)
+			st.leases.byID.Remove(id)
 			continue
 		}
 		leftMS := l.ttlMS
@@ -252,14 +252,51 @@ func (in *snapshotReader) moveLeases(st *state) {
 // dropEmptyTTLs removes the leases of TTLs that have no key.
 func (st *state) dropEmptyTTLs() {
 	var empty []uint64 // collected first, because dropLease changes the map
-	btrees.Of(st.leases.Map).Scan(func(id uint64, l lease) bool {
+	btrees.Of(st.leases.byID.Map).Scan(func(id uint64, l lease) bool {
 		if l.own && l.run.keys.Len() == 0 {
 			empty = append(empty, id)
 		}
 		return true
 	})
 	for _, id := range empty {
-		l, _ := st.leases.Get(id)
+		l, _ := st.leases.byID.Get(id)
 		st.dropLease(id, l)
 	}
+}
+
+// verifyLeases checks that the leases match the locks, instances and keys of the whole file. badOwnerPool is the result
+// of pools.Loader.Finish. It is reported here because the order of the errors is part of the state machine.
+func (in *nonKeyReader) verifyLeases(badOwnerPool string) error {
+	var locks, instances int
+	var empty uint64
+	btrees.Of(in.rest.leases.byID.Map).Scan(func(id uint64, l lease) bool {
+		if l.lock != "" {
+			locks++
+		}
+		if l.instance != 0 {
+			instances++
+		} else if l.pool != "" {
+			instances = -in.rest.leases.byID.Len() // a pool lease without an instance: force the check below to fail
+		}
+		if l.own && l.run.keys.Len() == 0 {
+			empty = id
+		}
+		return true
+	})
+	for id, ttl := range in.ttls.all {
+		if ttl.keys == 0 {
+			empty = id
+		}
+	}
+	switch {
+	case locks != in.locks:
+		return corruptf("%d leases are of locks, and there are %d locks", locks, in.locks)
+	case instances != in.rest.pools.Instances():
+		return corruptf("leases are of instances that are not there")
+	case badOwnerPool != "":
+		return corruptf("a partition of the pool %q is owned by no instance of it", badOwnerPool)
+	case empty != 0 && in.refusesLeftover(levels.Leftovers):
+		return corruptf("lease %d is of a single put, and has no key", empty)
+	}
+	return nil
 }

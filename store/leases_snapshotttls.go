@@ -73,8 +73,8 @@ func (in *nonKeyReader) addTTL(id uint64, l lease) {
 }
 
 func (in *nonKeyReader) hasLease(id uint64) bool {
-	_, ok := in.rest.leases.Get(id)
+	_, ok := in.rest.leases.byID.Get(id)
 	return ok || in.ttls.find(id) != nil
 }
 
-func (in *nonKeyReader) leaseCount() int { return in.rest.leases.Len() + in.ttls.n }
+func (in *nonKeyReader) leaseCount() int { return in.rest.leases.byID.Len() + in.ttls.n }

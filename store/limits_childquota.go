@@ -118,31 +118,22 @@ func (q *childQuota) add(key string, bytes, evictable uint64) childUsage {
 }
 
 // addToChild is add, and records a child that has grown beyond its limit.
-func (st *state) addToChild(q *childQuota, key string, bytes, evictable uint64) {
+func (room *limitRoom) addToChild(q *childQuota, key string, bytes, evictable uint64) {
 	u := q.add(key, bytes, evictable)
 	if grew := int64(bytes) > 0 || int64(evictable) > 0; grew && u.bytes > q.limitOf(u.prefix) {
-		if c, n := (grownChild{q, u.prefix}), len(st.grownChildren); n == 0 || st.grownChildren[n-1] != c {
-			st.grownChildren = append(st.grownChildren, c)
+		if c, n := (grownChild{q, u.prefix}), len(room.grownChildren); n == 0 || room.grownChildren[n-1] != c {
+			room.grownChildren = append(room.grownChildren, c)
 		}
 	}
 }
 
 // chargeQuotas records that a key changed from one version to another. Either may be nil or a tombstone.
 func (a *applier) chargeQuotas(key string, from, to *keyindex.Version) {
-	a.quotas.charge(key, from, to)
-	for _, q := range a.childQuotas {
+	a.limits.quotas.charge(key, from, to)
+	for _, q := range a.limits.childQuotas {
 		if q.counts(key) {
 			a.meter(childWork)
-			a.addToChild(q, key, liveBytes(key, to)-liveBytes(key, from), evictableBytes(key, to)-evictableBytes(key, from))
-		}
-	}
-}
-
-// chargeChildEntries is prefixQuotas.chargeEntries for the child quotas.
-func (st *state) chargeChildEntries(key string, bytes uint64) {
-	for _, q := range st.childQuotas {
-		if q.Indexes && q.counts(key) {
-			st.addToChild(q, key, bytes, 0)
+			a.limits.addToChild(q, key, liveBytes(key, to)-liveBytes(key, from), evictableBytes(key, to)-evictableBytes(key, from))
 		}
 	}
 }
@@ -203,14 +194,14 @@ func (a *applier) setChildQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	if a.Settings.Level < levels.ChildQuotas {
 		return levels.Unsupported(childQuotasFeature)
 	}
-	i, exists := a.childQuotas.find(string(c.Prefix))
+	i, exists := a.limits.childQuotas.find(string(c.Prefix))
 	switch {
-	case c.LimitBytes == 0 && (!exists || a.childQuotas[i].LimitBytes == 0):
+	case c.LimitBytes == 0 && (!exists || a.limits.childQuotas[i].LimitBytes == 0):
 		return trivetpb.Problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota for each child", c.Prefix)
 	case !exists:
 		return a.addChildQuota(i, c)
 	}
-	q := a.childQuotas[i]
+	q := a.limits.childQuotas[i]
 	q.LimitBytes = c.LimitBytes
 	q.sweepAll()
 	if c.Indexes != nil && *c.Indexes != q.Indexes {
@@ -218,7 +209,7 @@ func (a *applier) setChildQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 		q.restartCount()
 		a.countChildren(q, a.budget.work+firstCountWork)
 	}
-	a.dropIfUnused(q)
+	a.limits.dropIfUnused(q)
 	return nil
 }
 
@@ -226,7 +217,7 @@ func (a *applier) setChildQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 func (a *applier) addChildQuota(i int, c *trivetpb.QuotaSet) *trivetpb.Problem {
 	q := newChildQuota(PrefixQuota{Prefix: string(c.Prefix), LimitBytes: c.LimitBytes, Indexes: c.GetIndexes()})
 	var others prefixQuotas
-	for _, old := range a.quotas {
+	for _, old := range a.limits.quotas {
 		switch {
 		case (childQuotas{q}).parentOf(old.Prefix) == nil:
 			others = append(others, old)
@@ -236,17 +227,17 @@ func (a *applier) addChildQuota(i int, c *trivetpb.QuotaSet) *trivetpb.Problem {
 			q.override(old.Prefix, old.LimitBytes)
 		}
 	}
-	if len(others)+len(a.childQuotas) == MaxPrefixQuotas {
+	if len(others)+len(a.limits.childQuotas) == MaxPrefixQuotas {
 		return tooManyQuotas()
 	}
-	if a.childQuotas.overrideCount()+q.overrides.Len() > MaxQuotaOverrides {
+	if a.limits.childQuotas.overrideCount()+q.overrides.Len() > MaxQuotaOverrides {
 		return tooManyOverrides()
 	}
 	for _, prefix := range btrees.Of(q.overrides.Map).Keys() {
-		a.forgetEntries(prefix)
+		a.indexes.forgetEntries(prefix)
 	}
-	a.quotas, a.childQuotas = others, slices.Insert(a.childQuotas, i, q)
-	a.recountShared()
+	a.limits.quotas, a.limits.childQuotas = others, slices.Insert(a.limits.childQuotas, i, q)
+	a.limits.recountShared()
 	q.restartCount()
 	a.countChildren(q, a.budget.work+firstCountWork)
 	return nil
@@ -260,12 +251,12 @@ func (a *applier) setOverride(q *childQuota, c *trivetpb.QuotaSet) *trivetpb.Pro
 		return trivetpb.Problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota of its own", prefix)
 	case c.Indexes != nil && *c.Indexes != q.Indexes:
 		return indexesDiffer(prefix, q)
-	case !exists && a.childQuotas.overrideCount() == MaxQuotaOverrides:
+	case !exists && a.limits.childQuotas.overrideCount() == MaxQuotaOverrides:
 		return tooManyOverrides()
 	}
 	a.meter(keyWork)
 	q.override(prefix, c.LimitBytes)
-	a.dropIfUnused(q)
+	a.limits.dropIfUnused(q)
 	return nil
 }
 
@@ -277,9 +268,9 @@ func tooManyOverrides() *trivetpb.Problem {
 	return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "at most %d children can have a quota of their own", MaxQuotaOverrides)
 }
 
-func (st *state) dropIfUnused(q *childQuota) {
+func (room *limitRoom) dropIfUnused(q *childQuota) {
 	if q.LimitBytes == 0 && q.overrides.Len() == 0 {
-		st.childQuotas = slices.DeleteFunc(st.childQuotas, func(other *childQuota) bool { return other == q })
+		room.childQuotas = slices.DeleteFunc(room.childQuotas, func(other *childQuota) bool { return other == q })
 	}
 }
 
@@ -307,33 +298,33 @@ func (a *applier) countChildren(q *childQuota, work uint64) {
 		if q.Indexes {
 			bytes += a.entryBytesOf(c)
 		}
-		a.addToChild(q, c.Key(), bytes, evictableBytes(c.Key(), v))
+		a.limits.addToChild(q, c.Key(), bytes, evictableBytes(c.Key(), v))
 	})
 }
 
 // exceededChild is exceededPrefixQuota for the children, and returns the innermost one. A command only frees space
 // after its first call, so the children that pass are not checked again.
 func (a *applier) exceededChild(op *trivetpb.Op) *PrefixQuota {
-	slices.SortStableFunc(a.grownChildren, func(a, b grownChild) int { return cmp.Compare(len(a.prefix), len(b.prefix)) })
-	for n := len(a.grownChildren); n > 0; n-- {
-		c := a.grownChildren[n-1]
-		a.meter(childWork + uint64(a.history.changes.n-a.mark+len(a.indexChanges))/4) // growth visits all changes
+	slices.SortStableFunc(a.limits.grownChildren, func(a, b grownChild) int { return cmp.Compare(len(a.prefix), len(b.prefix)) })
+	for n := len(a.limits.grownChildren); n > 0; n-- {
+		c := a.limits.grownChildren[n-1]
+		a.meter(childWork + uint64(a.keys.changeCount()-a.mark+a.indexes.changeCount())/4) // growth visits all changes
 		if child := c.of.child(c.prefix); a.exceeds(op, child) {
 			return child
 		}
 		c.of.noteExcess(c.prefix)
-		a.grownChildren = a.grownChildren[:n-1]
+		a.limits.grownChildren = a.limits.grownChildren[:n-1]
 	}
 	return nil
 }
 
 // noteExcesses ends a command. It leaves to background work what the command has not evicted for the children that
 // it enlarged, such as by counting their keys or by building an index.
-func (st *state) noteExcesses() {
-	for _, c := range st.grownChildren {
+func (room *limitRoom) noteExcesses() {
+	for _, c := range room.grownChildren {
 		c.of.noteExcess(c.prefix)
 	}
-	st.grownChildren = nil
+	room.grownChildren = nil
 }
 
 func (q *childQuota) noteExcess(prefix string) {

@@ -40,10 +40,10 @@ func applyOne(t require.TestingT, s *Store, c *trivetpb.Command) *trivetpb.Probl
 
 // requireChildQuotasSound recomputes the usage of every child, and checks that no excess is forgotten.
 func requireChildQuotasSound(t require.TestingT, st *state) {
-	for _, q := range st.childQuotas {
+	for _, q := range st.limits.childQuotas {
 		want := newChildQuota(PrefixQuota{Prefix: q.Prefix})
 		add := func(key string, v *keyindex.Version, bytes, evictable uint64) {
-			for _, x := range st.indexes {
+			for _, x := range st.indexes.all {
 				if source := (indexSource{version: v, document: new(jsondoc.Document)}); q.Indexes && x.covers(key) {
 					bytes += x.entryBytes(key, source.compute(x))
 				}
@@ -52,13 +52,13 @@ func requireChildQuotasSound(t require.TestingT, st *state) {
 				want.add(key, bytes, evictable)
 			}
 		}
-		st.tree.Scan(func(c *keyindex.Chain) bool {
+		st.keys.tree.Scan(func(c *keyindex.Chain) bool {
 			if v := c.Newest(); v.Live() {
 				add(c.Key(), v, itemBytes(c.Key(), v), evictableBytes(c.Key(), v))
 			}
 			return true
 		})
-		for _, d := range btrees.Of(st.stale.Map).Values() {
+		for _, d := range btrees.Of(st.indexes.stale.Map).Values() {
 			add(d.chain.Key(), d.version, 0, 0)
 		}
 		require.Equal(t, btrees.Of(want.usage.Map).Values(), btrees.Of(q.usage.Map).Values())
@@ -139,7 +139,7 @@ func TestAChildQuotaActsAsAQuotaOnEveryChild(t *testing.T) {
 				both(opCommand(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: PrefixRange([]byte(rapid.SampledFrom(children).Draw(t, "child")))}}}))
 			},
 			"index": func(t *rapid.T) {
-				if len(s.state.indexes) > 0 {
+				if len(s.state.indexes.all) > 0 {
 					both(&trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{Name: "n"}}})
 				} else if each == 0 && len(own) == 0 { // only an ordinary quota can fail a build
 					both(indexOfN("t/"))
@@ -153,7 +153,7 @@ func TestAChildQuotaActsAsAQuotaOnEveryChild(t *testing.T) {
 					restored, err := readBackup(bytes.NewReader(file), 0, Level, 0)
 					require.NoError(t, err)
 					requireChildQuotasSound(t, restored)
-					require.Equal(t, []int{s.state.childQuotas.overrideCount(), len(s.state.childQuotas)}, []int{restored.childQuotas.overrideCount(), len(restored.childQuotas)})
+					require.Equal(t, []int{s.state.limits.childQuotas.overrideCount(), len(s.state.limits.childQuotas)}, []int{restored.limits.childQuotas.overrideCount(), len(restored.limits.childQuotas)})
 					require.NoError(t, s.Restore(bytes.NewReader(file)))
 					require.Equal(t, stats, s.Stats())
 				}
@@ -168,12 +168,12 @@ func TestAChildQuotaActsAsAQuotaOnEveryChild(t *testing.T) {
 					for _, key := range byAge {
 						if _, ok := liveItems(s)[key]; !ok {
 							child := key[:min(4, len(key))]
-							i, _ := model.state.quotas.find(child)
-							require.True(t, model.state.quotas[i].hasExcess(), "%q was evicted without need", key)
+							i, _ := model.state.limits.quotas.find(child)
+							require.True(t, model.state.limits.quotas[i].hasExcess(), "%q was evicted without need", key)
 							applyOne(t, model, opCommand(deleteOp(key)))
 						}
 					}
-					require.False(t, model.state.hasExcess() && model.state.stale.Len() == 0)
+					require.False(t, model.state.hasExcess() && model.state.indexes.stale.Len() == 0)
 				}
 				settle(model)
 				require.Equal(t, sorted(liveItems(model)), sorted(liveItems(s)))
@@ -204,7 +204,7 @@ func TestAFullChildAffectsNoOther(t *testing.T) {
 	require.Contains(t, try(opCommand(putOp("t/a/2", `{"n":2}`))).GetDetail(), `the prefix "t/a/" would hold 280 bytes, and its quota is 150`)
 	require.Nil(t, try(opCommand(marked(putOp("t/b/1", `{"n":1}`)))))
 	require.Nil(t, try(indexOfN("t/")))
-	require.Equal(t, trivetpb.SnapshotIndex_READY, s.state.indexes[0].state, "a full child does not fail the build")
+	require.Equal(t, trivetpb.SnapshotIndex_READY, s.state.indexes.all[0].state, "a full child does not fail the build")
 	settleEvictions(t, s)
 	require.Equal(t, []string{"t/a/1"}, sorted(liveItems(s)))
 	info := view(t, s, 0).ChildQuotas()[0]
@@ -251,14 +251,14 @@ func TestSkippedPiecesOfASnapshotCountTowardTheirChildren(t *testing.T) {
 	skipped := 0
 	for _, indexes := range []bool{true, true, false, false} {
 		fine(t, s, 0, countingIndexes(eachCommand("t/", 1<<20), indexes))
-		v, known := view(t, s, 0), s.verified.Load()
+		v, known := view(t, s, 0), s.snapshots.verified.Load()
 		var next bytes.Buffer
 		require.NoError(t, s.WriteVerified(&next, func(w io.Writer) (err error) {
 			layout, err = v.writePieces(w, layout, bytes.NewReader(file), 500)
 			return err
 		}))
 		file = next.Bytes()
-		for id, piece := range *s.verified.Load() {
+		for id, piece := range *s.snapshots.verified.Load() {
 			skipped += int(cast.Bit(known != nil && (*known)[id] == piece))
 		}
 	}
@@ -305,7 +305,7 @@ func TestChildQuotasAreBoundedAndNeedTheirLevel(t *testing.T) {
 	require.Contains(t, applyOne(t, s, eachCommand("t/", 1)).GetDetail(), "maximum of 64")
 	require.Contains(t, applyQuota(t, s, "t/", 1).GetDetail(), "maximum of 64")
 	for i := range MaxQuotaOverrides {
-		s.state.childQuotas[0].override(fmt.Sprintf("0/%06d/", i), 1)
+		s.state.limits.childQuotas[0].override(fmt.Sprintf("0/%06d/", i), 1)
 	}
 	hashes[s.Stats().Hash] = true
 	require.Contains(t, applyQuota(t, s, "1/a/", 1).GetDetail(), "at most 100000")
@@ -338,7 +338,7 @@ func TestChildrenAreCountedAndSweptInBoundedSteps(t *testing.T) {
 		require.Equal(t, children*limit, s.Stats().Bytes)
 	}
 
-	s.state.childQuotas[0].add("t/0000/", 1, 0)
-	s.state.childQuotas[0].add("t/0001/", ledger.Never, 0) // subtracts 1, so that the total is right
+	s.state.limits.childQuotas[0].add("t/0000/", 1, 0)
+	s.state.limits.childQuotas[0].add("t/0001/", ledger.Never, 0) // subtracts 1, so that the total is right
 	require.ErrorIs(t, New().Restore(snapshotOf(t, s)), ErrSnapshotCorrupt)
 }

@@ -80,7 +80,7 @@ func (in *nonKeyReader) countChildEntries(x *index, k loadedKey, held indexed) {
 
 // addChildQuota adds a record with Each. q has the fields that all quotas have, which are valid.
 func (in *nonKeyReader) addChildQuota(q PrefixQuota, m *trivetpb.SnapshotQuota) string {
-	all, unswept := in.rest.childQuotas, string(m.Unswept)
+	all, unswept := in.rest.limits.childQuotas, string(m.Unswept)
 	switch {
 	case !strings.HasSuffix(q.Prefix, "/"), len(unswept) > MaxKeyBytes, unswept != "" && !strings.HasPrefix(unswept, q.Prefix):
 		return "a quota for each child is invalid"
@@ -89,13 +89,13 @@ func (in *nonKeyReader) addChildQuota(q PrefixQuota, m *trivetpb.SnapshotQuota) 
 	}
 	added := newChildQuota(q)
 	added.checksum, added.unswept = m.Checksum, unswept
-	in.rest.childQuotas = append(all, added)
+	in.rest.limits.childQuotas = append(all, added)
 	in.childLoads = append(in.childLoads, childLoad{keys: newChildCount(q, in.keep), entries: newChildCount(q, in.keep)})
 	return ""
 }
 
 func (in *nonKeyReader) addOverride(q PrefixQuota) string {
-	all := in.rest.childQuotas
+	all := in.rest.limits.childQuotas
 	parent := all.parentOf(q.Prefix)
 	if parent == nil || parent != all[len(all)-1] || q != (PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes}) {
 		return "the quota of a child is invalid"
@@ -112,7 +112,7 @@ func (in *nonKeyReader) addOverride(q PrefixQuota) string {
 
 // verifyChildQuotas compares the records with the keys, and gives the quotas the usage that the reader keeps.
 func (in *nonKeyReader) verifyChildQuotas() error {
-	for i, q := range in.rest.childQuotas {
+	for i, q := range in.rest.limits.childQuotas {
 		load := in.childLoads[i]
 		found := load.keys.found.merge(load.entries.found)
 		if found.UsedBytes != q.UsedBytes || found.checksum != q.checksum {
@@ -127,7 +127,7 @@ func (in *nonKeyReader) verifyChildQuotas() error {
 
 // restoredChildQuotas returns the child quotas with the usage of the keys that a restore keeps.
 func (in *nonKeyReader) restoredChildQuotas() (all childQuotas) {
-	for i, q := range in.rest.childQuotas {
+	for i, q := range in.rest.limits.childQuotas {
 		restored := in.childLoads[i].keys.restored.merge(in.childLoads[i].entries.restored)
 		restored.overrides, restored.overridesSum = q.overrides, q.overridesSum
 		restored.sweepAll()

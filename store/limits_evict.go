@@ -38,7 +38,7 @@ type scope struct {
 
 var storeScope = scope{ranges: []agetree.Range{{}}, ttls: true, entries: true}
 
-func (st *state) shareScope() scope { return scope{ranges: st.quotas.uncovered(), ttls: true} }
+func (room *limitRoom) shareScope() scope { return scope{ranges: room.quotas.uncovered(), ttls: true} }
 
 func (q *PrefixQuota) scope() scope {
 	return scope{ranges: []agetree.Range{q.keys()}, entries: q.Indexes}
@@ -54,10 +54,10 @@ func (st *state) shareLimit() uint64 {
 
 // shareExcess returns by how much the share is exceeded.
 func (st *state) shareExcess() uint64 {
-	if st.evictables.shared.Bytes == 0 {
+	if st.limits.evictables.shared.Bytes == 0 {
 		return 0
 	}
-	return beyond(st.chargeFor(st.evictables.shared), st.shareLimit())
+	return beyond(st.chargeFor(st.limits.evictables.shared), st.shareLimit())
 }
 
 // storeExcess returns by how much the store's quota is exceeded.
@@ -75,9 +75,8 @@ func (a *applier) fitShare() *trivetpb.Problem {
 		return nil
 	}
 	var added, removed agetree.Size
-	for i := a.mark; i < a.history.changes.n; i++ {
-		c := a.history.changes.at(i)
-		if key := c.chain.Key(); !a.covered(key) {
+	for c := range a.keys.changesFrom(a.mark) {
+		if key := c.chain.Key(); !a.limits.covered(key) {
 			if c.v.Evictable() {
 				added = added.Plus(evictableSize(key, c.v))
 			}
@@ -90,7 +89,7 @@ func (a *applier) fitShare() *trivetpb.Problem {
 	if needed == 0 {
 		return nil
 	}
-	freed, p := a.evict(a.shareScope(), needed, ledger.Never)
+	freed, p := a.evict(a.limits.shareScope(), needed, ledger.Never)
 	if p != nil || freed >= needed || a.shareExcess() == 0 {
 		return p
 	}
@@ -115,14 +114,14 @@ func (a *applier) evictForStore() (bool, *trivetpb.Problem) {
 		return false, nil
 	}
 	now := a.totals
-	now.ttls -= a.endingOrphans()
+	now.ttls -= a.leases.endingOrphans()
 	freed, p := a.evict(storeScope, min(a.storeExcess(now), a.usage(now)-a.usage(a.before)), ledger.Never)
 	return freed > 0, p
 }
 
 // hasExcess reports whether a limit is exceeded that eviction can help to meet.
 func (st *state) hasExcess() bool {
-	return st.totals.evictables > 0 && (st.shareExcess() > 0 || st.storeExcess(st.totals) > 0 || slices.ContainsFunc(st.quotas, PrefixQuota.hasExcess))
+	return st.totals.evictables > 0 && (st.shareExcess() > 0 || st.storeExcess(st.totals) > 0 || slices.ContainsFunc(st.limits.quotas, PrefixQuota.hasExcess))
 }
 
 func (q PrefixQuota) hasExcess() bool { return q.UsedBytes > q.LimitBytes && q.EvictableBytes > 0 }
@@ -133,7 +132,7 @@ func (a *applier) evictExcess(until uint64) {
 	if q := a.firstQuota((*PrefixQuota).hasExcess); q != nil {
 		_, _ = a.evict(q.scope(), q.UsedBytes-q.LimitBytes, until)
 	} else if excess := a.shareExcess(); excess > 0 {
-		_, _ = a.evict(a.shareScope(), excess, until)
+		_, _ = a.evict(a.limits.shareScope(), excess, until)
 	} else {
 		_, _ = a.evict(storeScope, a.storeExcess(a.totals), until)
 	}
@@ -170,7 +169,7 @@ func (a *applier) evict(in scope, needed, until uint64) (uint64, *trivetpb.Probl
 		}
 		evicted = evicted.Plus(in.sizeOf(c))
 		a.eraseFor(keyindex.Evicted, c, c.Newest())
-		a.evicted++
+		a.limits.evicted++
 		if in.entries {
 			evicted.Bytes += a.unindexLastErased()
 		}

@@ -59,34 +59,34 @@ func settleEvictions(t testing.TB, s *Store) (steps int) {
 func requireEvictablesSound(t require.TestingT, st *state) {
 	var all, shared agetree.Size
 	var classes [sizeClasses]agetree.Size
-	count, underQuota := 0, make([]uint64, len(st.quotas))
-	st.tree.Scan(func(c *keyindex.Chain) bool {
+	count, underQuota := 0, make([]uint64, len(st.limits.quotas))
+	st.keys.tree.Scan(func(c *keyindex.Chain) bool {
 		if v := c.Newest(); v.Evictable() {
 			size := evictableSize(c.Key(), v)
 			count, all, classes[sizeClass(size.Bytes)] = count+1, all.Plus(size), classes[sizeClass(size.Bytes)].Plus(size)
-			if !st.covered(c.Key()) {
+			if !st.limits.covered(c.Key()) {
 				shared = shared.Plus(size)
 			}
-			for i := range st.quotas {
-				underQuota[i] += size.Bytes * cast.Bit(st.quotas[i].counts(c.Key()))
+			for i := range st.limits.quotas {
+				underQuota[i] += size.Bytes * cast.Bit(st.limits.quotas[i].counts(c.Key()))
 			}
 		} else if v.Evicted() && v.Prev() != nil {
 			require.True(t, v.Prev().Evictable(), "the ordinary key %q was evicted", c.Key())
 		}
 		return true
 	})
-	require.Equal(t, []any{count, all, shared}, []any{st.totals.evictables, st.evictables.all, st.evictables.shared})
+	require.Equal(t, []any{count, all, shared}, []any{st.totals.evictables, st.limits.evictables.all, st.limits.evictables.shared})
 	for class, size := range classes {
-		require.Equal(t, size, st.evictables.classes[class].Size(agetree.Range{}))
+		require.Equal(t, size, st.limits.evictables.classes[class].Size(agetree.Range{}))
 	}
-	require.Equal(t, st.lastReads.Len(), st.totals.lastReads)
-	btrees.Of(st.lastReads.Map).Scan(func(key string, revision uint64) bool {
-		v := st.table.Find(key).Newest()
+	require.Equal(t, st.limits.lastReads.Len(), st.totals.lastReads)
+	btrees.Of(st.limits.lastReads.Map).Scan(func(key string, revision uint64) bool {
+		v := st.keys.table.Find(key).Newest()
 		require.True(t, v.Evictable() && v.Mod < revision && revision <= st.revision, "the last read of %q", key)
 		return true
 	})
 	for i, bytes := range underQuota {
-		require.Equal(t, bytes, st.quotas[i].EvictableBytes)
+		require.Equal(t, bytes, st.limits.quotas[i].EvictableBytes)
 	}
 }
 
@@ -304,7 +304,7 @@ func TestEvictionStaysWithinTheWorkOfAnEntry(t *testing.T) {
 	fine(t, s, 0, quotaCommand("small/", 1000))
 	require.Greater(t, settleEvictions(t, s), 5)
 	require.Less(t, s.WorkStats().MaxEntryWork, uint64(2*EntryWork))
-	require.InDelta(t, 900, s.state.quotas[0].UsedBytes, 100)
+	require.InDelta(t, 900, s.state.limits.quotas[0].UsedBytes, 100)
 }
 
 func TestOneWriteEvictsALimitedNumberOfKeys(t *testing.T) {
@@ -353,7 +353,7 @@ func TestEvictableKeysGiveWayToIndexesAndPools(t *testing.T) {
 		}
 		fine(t, s, 0, c)
 		settleEvictions(t, s)
-		for _, x := range s.state.indexes {
+		for _, x := range s.state.indexes.all {
 			require.EqualValues(t, 100, x.count, name)
 			require.Equal(t, trivetpb.Code_OK, x.failure, name)
 		}

@@ -51,36 +51,36 @@ func (a *applier) trackEvictable(c *keyindex.Chain, from, to *keyindex.Version) 
 	}
 	if to.Evictable() {
 		a.meter(evictableWork)
-		a.addEvictable(c, to, lastUse(c.Key(), to, a.lastReads.Map)) // an undo restores the last read
+		a.addEvictable(c, to, lastUse(c.Key(), to, a.limits.lastReads.Map)) // an undo restores the last read
 	}
 	a.store.tracker.turnoverBytes += beyond(evictableBytes(c.Key(), to), evictableBytes(c.Key(), from))
 }
 
 func (st *state) addEvictable(c *keyindex.Chain, v *keyindex.Version, lastUse uint64) {
-	e, size := &st.evictables, evictableSize(c.Key(), v)
+	e, size := &st.limits.evictables, evictableSize(c.Key(), v)
 	e.classes[sizeClass(size.Bytes)].Insert(c, lastUse, size)
 	e.all = e.all.Plus(size)
-	if !st.covered(c.Key()) {
+	if !st.limits.covered(c.Key()) {
 		e.shared = e.shared.Plus(size)
 	}
 	st.totals.evictables++
 }
 
 func (st *state) removeEvictable(key string, v *keyindex.Version) {
-	e, size := &st.evictables, evictableSize(key, v)
+	e, size := &st.limits.evictables, evictableSize(key, v)
 	e.classes[sizeClass(size.Bytes)].Delete(key)
 	e.all = e.all.Minus(size)
-	if !st.covered(key) {
+	if !st.limits.covered(key) {
 		e.shared = e.shared.Minus(size)
 	}
 	st.totals.evictables--
 }
 
 // recountShared must follow every change to the set of prefixes with a quota.
-func (st *state) recountShared() {
-	e := &st.evictables
+func (room *limitRoom) recountShared() {
+	e := &room.evictables
 	e.shared = agetree.Size{}
-	for _, r := range st.quotas.uncovered() {
+	for _, r := range room.quotas.uncovered() {
 		for i := range e.classes {
 			e.shared = e.shared.Plus(e.classes[i].Size(r))
 		}
@@ -99,7 +99,7 @@ func (st *state) chargeFor(size agetree.Size) uint64 {
 // unevictable returns the part of the store's charge that eviction cannot free. What cannot evict for itself is
 // admitted by this measure, and background work evicts afterwards.
 func (st *state) unevictable() uint64 {
-	return beyond(st.charged(st.totals), st.chargeFor(st.evictables.all))
+	return beyond(st.charged(st.totals), st.chargeFor(st.limits.evictables.all))
 }
 
 // beyond returns by how much used exceeds limit, or 0.
@@ -107,15 +107,15 @@ func beyond(used, limit uint64) uint64 { return used - min(used, limit) }
 
 // covered reports whether the key is under a prefix quota. A child quota does not count, because it limits neither
 // the number of children nor the keys that are in none.
-func (st *state) covered(key string) bool {
-	return slices.ContainsFunc(st.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) })
+func (room *limitRoom) covered(key string) bool {
+	return slices.ContainsFunc(room.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) })
 }
 
 // allQuotas returns the quotas of both kinds, sorted by prefix. A child quota has the limit 0 there, because any of
 // its children may be full.
-func (st *state) allQuotas() prefixQuotas {
-	all := slices.Clip(st.quotas)
-	for _, q := range st.childQuotas {
+func (room *limitRoom) allQuotas() prefixQuotas {
+	all := slices.Clip(room.quotas)
+	for _, q := range room.childQuotas {
 		i, _ := all.find(q.Prefix)
 		all = slices.Insert(all, i, q.PrefixQuota)
 		all[i].LimitBytes = 0

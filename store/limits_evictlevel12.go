@@ -20,7 +20,7 @@ func (a *applier) evictFromLargestClass(in scope, needed, until uint64) (uint64,
 	var held [sizeClasses]uint64
 	for class := range held {
 		for _, r := range ranges {
-			held[class] += a.evictables.classes[class].Size(r).Bytes
+			held[class] += a.limits.evictables.classes[class].Size(r).Bytes
 		}
 	}
 	a.meter(uint64(len(ranges)) * rangeWork)
@@ -51,7 +51,7 @@ func (a *applier) evictFromLargestClass(in scope, needed, until uint64) (uint64,
 		size.Leases *= cast.Bit(in.ttls)
 		evicted, held[class] = evicted.Plus(size), held[class]-size.Bytes
 		a.eraseFor(keyindex.Evicted, c, c.Newest())
-		a.evicted++
+		a.limits.evicted++
 		if in.entries {
 			evicted.Bytes += a.unindexLastErased()
 		}
@@ -78,5 +78,5 @@ func (a *applier) nextVictim(class int, ranges []agetree.Range, candidates []*ke
 // oldestEvictable returns the oldest write of a class in a range, or nil.
 func (a *applier) oldestEvictable(class int, r agetree.Range) *keyindex.Chain {
 	a.meter(rangeWork)
-	return a.evictables.classes[class].Oldest(r)
+	return a.limits.evictables.classes[class].Oldest(r)
 }

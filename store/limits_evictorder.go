@@ -16,7 +16,7 @@ import (
 func (a *applier) victims(in scope, needed, most uint64) (victims []*keyindex.Chain, size agetree.Size) {
 	var classes [sizeClasses]agetree.Cursor
 	for i := range classes {
-		classes[i] = a.evictables.classes[i].ByAge(in.ranges)
+		classes[i] = a.limits.evictables.classes[i].ByAge(in.ranges)
 	}
 	a.meter(uint64(len(in.ranges)) * rangeWork)
 	for a.chargeFor(size) < needed && uint64(len(victims)) < most {
@@ -58,7 +58,7 @@ func (a *applier) victimsOfWrite(in scope, needed uint64) ([]*keyindex.Chain, *t
 		victims, size = victims[:most], size.Minus(in.sizeOf(victims[most]))
 	}
 	freed := a.chargeFor(size)
-	for i := 0; in.entries && len(a.indexes) > 0 && i < len(victims) && freed < needed; i++ {
+	for i := 0; in.entries && a.indexes.count() > 0 && i < len(victims) && freed < needed; i++ {
 		freed += a.entryBytesOf(victims[i])
 	}
 	switch {
@@ -70,17 +70,4 @@ func (a *applier) victimsOfWrite(in scope, needed uint64) ([]*keyindex.Chain, *t
 		return victims, nil // evicting also lowers the reserve, which raises the limits that follow the store's quota
 	}
 	return nil, nil
-}
-
-// entryBytesOf returns the size of a live key's index entries.
-func (a *applier) entryBytesOf(c *keyindex.Chain) (bytes uint64) {
-	source := a.oldSource(c.Newest())
-	for _, x := range a.indexes {
-		if x.covers(c.Key()) {
-			held := source.held(x, c)
-			a.meter(x.countEntries(held.values))
-			bytes += x.entryBytes(c.Key(), held)
-		}
-	}
-	return bytes
 }

@@ -1,11 +1,9 @@
 package store
 
 import (
-	"slices"
 	"strings"
 
 	"trivet/store/internal/agetree"
-	"trivet/store/internal/btrees"
 )
 
 // This file has the only estimate of a state's memory, dataHeapBytes. The automatic quota adds to it the memory
@@ -43,14 +41,15 @@ func (t *totals) dataHeapBytes(dates, queues int, childBytes uint64) uint64 {
 func (s *Store) HeapBytes() uint64 {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	if g := s.mu.gap.Load(); g != nil {
-		return g.stats.Bytes + g.stats.ReservedBytes
+	if dropped := s.mu.droppedStats(); dropped != nil {
+		return dropped.Bytes + dropped.ReservedBytes
 	}
 	return s.state.heapBytes()
 }
 
 func (st *state) heapBytes() uint64 {
-	return st.totals.dataHeapBytes(len(st.dates.Of), btrees.Of(&st.queues).Len(), st.childQuotas.heapBytes()) + st.otherHeapBytes(st.leases.Len(), &st.totals)
+	leases, dated := st.leases.counts()
+	return st.totals.dataHeapBytes(dated, st.queues.count(), st.limits.childQuotas.heapBytes()) + st.otherHeapBytes(leases, &st.totals)
 }
 
 // heapBytes estimates the memory of the state in a verified file.
@@ -74,23 +73,12 @@ func (in *snapshotReader) heapBytes() uint64 {
 // otherHeapBytes covers leases other than TTLs, cached results, last reads, and the temporary memory for loading
 // indexes and groups.
 func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
-	// sortHeapBytes is the memory that an index entry needs beyond its charge while the index is sorted. For
-	// one entry per key, the slack in itemOverheadBytes covers half of it.
-	const sortHeapBytes = 24
 	// groupLoadBytes is an allowance for loading each grouped job. Without it, restoring the largest admitted
 	// backup of such jobs peaks at the memory limit.
 	const groupLoadBytes = 48
-	sorted := make([]uint64, indexSorters)
-	for _, x := range st.indexes {
-		sorted = append(sorted, x.count-min(x.count, t.keys)/2)
-	}
-	slices.Sort(sorted)
 	_, resultBytes := st.sessions.Results()
-	bytes := uint64(leases-t.ttls)*ttlHeapBytes + resultBytes + uint64(t.retries.groups)*groupLoadBytes + uint64(t.lastReads)*lastReadHeapBytes
-	for _, entries := range sorted[len(sorted)-indexSorters:] {
-		bytes += entries * sortHeapBytes
-	}
-	return bytes
+	return uint64(leases-t.ttls)*ttlHeapBytes + resultBytes + uint64(t.retries.groups)*groupLoadBytes + uint64(t.lastReads)*lastReadHeapBytes +
+		st.indexes.loadHeapBytes(t.keys)
 }
 
 // countJobKey adds a live key to the totals of jobs and queues, as loadQueues would. The keys of a queue are

@@ -9,8 +9,8 @@ import (
 	"trivet/store/internal/statehash"
 )
 
-// Reads do not pass through the log, so members report them afterwards (limits_readtracker.go). A report sets the last read
-// of its keys to the current revision, which moves them to the end of the order of eviction. It changes nothing
+// Reads do not pass through the log, so members report them afterwards (limits_readtracker.go). A report sets the last
+// read of its keys to the current revision, which moves them to the end of the order of eviction. It changes nothing
 // that a client can read.
 //
 // Between commands, only a live evictable key has a last read, and it is after the key's last write.
@@ -48,16 +48,16 @@ func (a *applier) readReport(report *trivetpb.ReadReport) *trivetpb.Problem {
 		return p
 	}
 	a.meter(work)
-	a.reportedReads += uint64(len(report.Keys))
+	a.limits.reportedReads += uint64(len(report.Keys))
 	for _, name := range report.Keys {
-		c := a.table.Find(cast.String(name))
+		c := a.keys.find(cast.String(name))
 		if v := c.Newest(); v.Evictable() && v.Mod < a.revision {
 			key := c.Key()
-			before, _ := a.lastReads.Get(key)
+			before, _ := a.limits.lastReads.Get(key)
 			a.totals.removeLastRead(key, before)
 			a.totals.addLastRead(key, a.revision)
-			a.lastReads.Set(key, a.revision)
-			a.evictables.classes[sizeClass(itemBytes(key, v))].SetRevision(key, a.revision)
+			a.limits.lastReads.Set(key, a.revision)
+			a.limits.evictables.classes[sizeClass(itemBytes(key, v))].SetRevision(key, a.revision)
 		}
 	}
 	return nil
@@ -65,12 +65,15 @@ func (a *applier) readReport(report *trivetpb.ReadReport) *trivetpb.Problem {
 
 // forgetReads removes the last reads of the keys that have changed since mark. It cannot be undone.
 func (a *applier) forgetReads() {
-	for i := a.mark; a.totals.lastReads > 0 && i < a.history.changes.n; i++ {
-		if c := a.history.changes.at(i); c.v.Prev().Evictable() {
-			if revision, ok := a.lastReads.Get(c.chain.Key()); ok {
+	for c := range a.keys.changesFrom(a.mark) {
+		if a.totals.lastReads == 0 {
+			return
+		}
+		if c.v.Prev().Evictable() {
+			if revision, ok := a.limits.lastReads.Get(c.chain.Key()); ok {
 				a.meter(keyWork)
 				a.totals.removeLastRead(c.chain.Key(), revision)
-				a.lastReads.Remove(c.chain.Key())
+				a.limits.lastReads.Remove(c.chain.Key())
 			}
 		}
 	}
@@ -80,7 +83,7 @@ func (a *applier) forgetReads() {
 func (st *state) loadEvictable(c *keyindex.Chain, lastRead uint64) {
 	st.addEvictable(c, c.Newest(), max(c.Newest().Mod, lastRead))
 	if lastRead != 0 {
-		btrees.Of(st.lastReads.Map).Load(c.Key(), lastRead)
+		btrees.Of(st.limits.lastReads.Map).Load(c.Key(), lastRead)
 		st.totals.addLastRead(c.Key(), lastRead)
 	}
 }

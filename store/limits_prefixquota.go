@@ -10,7 +10,6 @@ import (
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/levels"
 	"trivet/store/internal/statehash"
-	"trivet/store/internal/validate"
 )
 
 // These constants are part of the state machine and must never change.
@@ -65,21 +64,10 @@ func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
 	}
 }
 
-// chargeEntries adds bytes to the quotas that count a key's entries in an index. A decrease is passed negated,
-// modulo 2^64.
-func (all prefixQuotas) chargeEntries(x *index, key string, bytes uint64) {
-	for i := range all {
-		if q := &all[i]; q.Indexes && q.counts(key) {
-			q.UsedBytes += bytes
-			x.quotaBytes[q.Prefix] += bytes
-		}
-	}
-}
-
 // entriesExceed reports whether a quota that counts the key's index entries is exceeded, even without its
 // evictable keys.
-func (all prefixQuotas) entriesExceed(key string) bool {
-	return slices.ContainsFunc(all, func(q PrefixQuota) bool {
+func (room *limitRoom) entriesExceed(key string) bool {
+	return slices.ContainsFunc(room.quotas, func(q PrefixQuota) bool {
 		return q.Indexes && q.counts(key) && q.UsedBytes-q.EvictableBytes > q.LimitBytes
 	})
 }
@@ -92,9 +80,9 @@ func liveBytes(key string, v *keyindex.Version) uint64 {
 }
 
 // counting returns the first quota that is still counting, or nil.
-func (all prefixQuotas) counting() *PrefixQuota {
-	if i := slices.IndexFunc(all, PrefixQuota.Counting); i >= 0 {
-		return &all[i]
+func (room *limitRoom) counting() *PrefixQuota {
+	if i := slices.IndexFunc(room.quotas, PrefixQuota.Counting); i >= 0 {
+		return &room.quotas[i]
 	}
 	return nil
 }
@@ -128,8 +116,8 @@ func tooManyQuotas() *trivetpb.Problem {
 // commands count the rest, so that a large prefix does not delay other writes.
 func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix := string(c.Prefix)
-	i, exists := a.quotas.find(prefix)
-	switch parent := a.childQuotas.parentOf(prefix); {
+	i, exists := a.limits.quotas.find(prefix)
+	switch parent := a.limits.childQuotas.parentOf(prefix); {
 	case c.Each:
 		return a.setChildQuota(c)
 	case parent != nil:
@@ -137,22 +125,22 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	case a.Settings.Level < levels.PrefixQuotas:
 		return levels.Unsupported(prefixQuotasFeature)
 	case exists && c.LimitBytes == 0:
-		a.forgetEntries(prefix)
-		a.quotas = slices.Delete(a.quotas, i, i+1)
-	case exists && (c.Indexes == nil || *c.Indexes == a.quotas[i].Indexes):
-		a.quotas[i].LimitBytes = c.LimitBytes
+		a.indexes.forgetEntries(prefix)
+		a.limits.quotas = slices.Delete(a.limits.quotas, i, i+1)
+	case exists && (c.Indexes == nil || *c.Indexes == a.limits.quotas[i].Indexes):
+		a.limits.quotas[i].LimitBytes = c.LimitBytes
 	case exists:
-		a.forgetEntries(prefix)
-		a.startQuota(&a.quotas[i], c)
+		a.indexes.forgetEntries(prefix)
+		a.startQuota(&a.limits.quotas[i], c)
 	case c.LimitBytes == 0:
 		return trivetpb.Problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota", prefix)
-	case len(a.quotas)+len(a.childQuotas) == MaxPrefixQuotas:
+	case len(a.limits.quotas)+len(a.limits.childQuotas) == MaxPrefixQuotas:
 		return tooManyQuotas()
 	default:
-		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{})
-		a.startQuota(&a.quotas[i], c)
+		a.limits.quotas = slices.Insert(a.limits.quotas, i, PrefixQuota{})
+		a.startQuota(&a.limits.quotas[i], c)
 	}
-	a.recountShared()
+	a.limits.recountShared()
 	return nil
 }
 
@@ -163,13 +151,6 @@ func (a *applier) startQuota(q *PrefixQuota, c *trivetpb.QuotaSet) {
 		a.countFixed(q)
 	} else {
 		a.countUntil(q, a.budget.work+firstCountWork)
-	}
-}
-
-// forgetEntries discards each index's record of the bytes that it adds to the prefix's quota.
-func (st *state) forgetEntries(prefix string) {
-	for _, x := range st.indexes {
-		delete(x.quotaBytes, prefix)
 	}
 }
 
@@ -192,7 +173,7 @@ func (a *applier) countKeys(q *PrefixQuota, work uint64, count func(*keyindex.Ch
 	}
 	from := q.uncounted
 	q.uncounted = ""
-	a.tree.Ascend(from, func(c *keyindex.Chain) bool {
+	a.keys.ascend(from, func(c *keyindex.Chain) bool {
 		switch v := c.Newest(); {
 		case !strings.HasPrefix(c.Key(), q.Prefix):
 			return false
@@ -209,24 +190,11 @@ func (a *applier) countKeys(q *PrefixQuota, work uint64, count func(*keyindex.Ch
 	})
 }
 
-func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
-	source := a.oldSource(c.Newest())
-	for _, x := range a.indexes {
-		if x.covers(c.Key()) {
-			held := source.held(x, c)
-			a.meter(x.countEntries(held.values))
-			bytes := x.entryBytes(c.Key(), held)
-			q.UsedBytes += bytes
-			x.quotaBytes[q.Prefix] += bytes
-		}
-	}
-}
-
 // exceededPrefixQuota returns the first quota or child that the command exceeds, or nil. A child precedes the quotas
 // around it.
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	q := a.firstQuota(func(q *PrefixQuota) bool { return a.exceeds(op, q) })
-	if len(a.grownChildren) > 0 {
+	if len(a.limits.grownChildren) > 0 {
 		if child := a.exceededChild(op); child != nil && (q == nil || len(child.Prefix) > len(q.Prefix)) {
 			return child
 		}
@@ -237,17 +205,17 @@ func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 // exceeds reports whether the quota is exceeded, and the command has increased its usage. It exempts the operations
 // that workers need to empty a queue (see storesUnder and relievesQueue).
 func (a *applier) exceeds(op *trivetpb.Op, q *PrefixQuota) bool {
-	return q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.growth(*q) > 0
+	return q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.queues.relievesQueue(op) && a.growth(*q) > 0
 }
 
 // firstQuota returns the first quota that matches, or nil. From levels.Reads, a nested quota precedes those around
 // it, because evicting for it may meet them too.
 func (st *state) firstQuota(match func(*PrefixQuota) bool) *PrefixQuota {
-	for i := range st.quotas {
+	for i := range st.limits.quotas {
 		if st.Settings.Level >= levels.Reads {
-			i = len(st.quotas) - 1 - i
+			i = len(st.limits.quotas) - 1 - i
 		}
-		if q := &st.quotas[i]; match(q) {
+		if q := &st.limits.quotas[i]; match(q) {
 			return q
 		}
 	}
@@ -260,7 +228,7 @@ func (a *applier) overPrefixQuota(q *PrefixQuota) *trivetpb.Problem {
 		q.Prefix, q.UsedBytes, q.LimitBytes)
 	if p.Limit = q.LimitBytes; q.Indexes {
 		p.Detail += "; index entries count toward it"
-		return a.deferIfStale(q.Prefix, p)
+		return a.indexes.deferIfStale(q.Prefix, p)
 	}
 	return p
 }
@@ -297,58 +265,15 @@ func overlapsQueue(name []byte, prefix string) bool {
 // growth returns the bytes that the current command has added under the quota's prefix.
 func (a *applier) growth(q PrefixQuota) uint64 {
 	var added, removed uint64
-	for i := a.mark; i < a.history.changes.n; i++ {
-		if c := a.history.changes.at(i); strings.HasPrefix(c.chain.Key(), q.Prefix) {
+	for c := range a.keys.changesFrom(a.mark) {
+		if strings.HasPrefix(c.chain.Key(), q.Prefix) {
 			added += liveBytes(c.chain.Key(), c.v)
 			removed += liveBytes(c.chain.Key(), c.v.Prev())
 		}
 	}
-	for _, c := range a.indexChanges {
-		if key := c.chain.Key(); q.Indexes && strings.HasPrefix(key, q.Prefix) {
-			added += c.index.entryBytes(key, c.new)
-			removed += c.index.entryBytes(key, c.old)
-		}
+	if q.Indexes {
+		addedEntries, removedEntries := a.indexes.changedBytes(q.Prefix)
+		added, removed = added+addedEntries, removed+removedEntries
 	}
 	return beyond(added, removed)
-}
-
-// writeQuotas writes the quotas. They precede the keys, so that a reader can verify them in one pass.
-func (v *View) writeQuotas(out *recordWriter) {
-	for _, q := range v.rest.quotas {
-		out.write(quotaRecord(q.record()))
-	}
-}
-
-func (q *PrefixQuota) record() *trivetpb.SnapshotQuota {
-	return &trivetpb.SnapshotQuota{Prefix: cast.Bytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: cast.Bytes(q.uncounted), Indexes: q.Indexes}
-}
-
-func quotaRecord(m *trivetpb.SnapshotQuota) *trivetpb.SnapshotRecord {
-	return &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Quota{Quota: m}}
-}
-
-func (in *nonKeyReader) addQuota(m *trivetpb.SnapshotQuota) string {
-	in.backlog.worker.Wait() // a corrupt file may have a quota among the keys
-	st := in.rest
-	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.Settings.Level < levels.PrefixQuotas || m.Indexes && st.Settings.Level < levels.Meter ||
-		(m.Each || m.Override) && st.Settings.Level < levels.ChildQuotas || !m.Each && (m.Checksum != 0 || len(m.Unswept) > 0) {
-		return "a quota has an unknown field"
-	}
-	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, 0, m.Indexes, string(m.Uncounted)}
-	switch n := len(st.quotas); {
-	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0 && !m.Each, m.Each && m.Override, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
-		return "a quota is invalid"
-	case m.Override:
-		return in.addOverride(q)
-	case n+len(st.childQuotas) == MaxPrefixQuotas:
-		return "there are too many quotas"
-	case m.Each:
-		return in.addChildQuota(q, m)
-	case len(st.childQuotas) > 0, n > 0 && q.Prefix <= st.quotas[n-1].Prefix:
-		return "the quotas are not sorted by prefix"
-	}
-	st.quotas = append(st.quotas, q)
-	in.foundQuotas = append(in.foundQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, Indexes: q.Indexes, uncounted: q.uncounted})
-	in.restoredQuotas = append(in.restoredQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, Indexes: q.Indexes})
-	return ""
 }

@@ -53,7 +53,7 @@ func TestFullPrefixQuotaRejectsOnlyGrowth(t *testing.T) {
 		j := receiveJobs(t, s, 1, 0).Jobs[0]
 		require.Nil(t, try(txnOp(jobOp(action, "q", string(j.Id), string(j.Receipt)), putOp("b", "done"))))
 	}
-	require.Zero(t, s.state.quotas[1].UsedBytes)
+	require.Zero(t, s.state.limits.quotas[1].UsedBytes)
 }
 
 func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
@@ -79,7 +79,7 @@ func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
 	var file bytes.Buffer
 	for range 2 {
 		require.Zero(t, s.state.nextDeadline(), "the leader continues the count at once")
-		apply(t, s, entryOf(0, putOp(s.state.quotas[0].uncounted, "at the boundary")))
+		apply(t, s, entryOf(0, putOp(s.state.limits.quotas[0].uncounted, "at the boundary")))
 		for range 100 {
 			put, del := putOp(key(random.IntN(keys)), strings.Repeat("x", random.IntN(9))), deleteOp(key(random.IntN(keys)))
 			apply(t, s, entryOf(0, txnOp(put, del, addOp("a", 1)), put, del)) // the transaction is undone
@@ -98,7 +98,7 @@ func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
 	restoreFile(t, other, 0, file.Bytes())
 	requireExact(other)
 
-	s.state.quotas[0].UsedBytes++
+	s.state.limits.quotas[0].UsedBytes++
 	file.Reset()
 	require.NoError(t, view(t, s, 0).WriteSnapshot(&file))
 	require.ErrorIs(t, New().Restore(&file), ErrSnapshotCorrupt)

@@ -3,8 +3,11 @@ package store
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/cast"
 	"trivet/store/internal/ledger"
 	"trivet/store/internal/levels"
 )
@@ -107,10 +110,10 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 // transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	quota, now := a.quota(a.totals), a.totals
-	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) || a.relievesQueue(op) {
+	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) || a.queues.relievesQueue(op) {
 		return nil
 	}
-	now.ttls -= a.endingOrphans()
+	now.ttls -= a.leases.endingOrphans()
 	if quota = a.quota(now); a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
@@ -118,7 +121,7 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	if a.Settings.Level >= levels.ChildQuotas {
 		p.Detail += "; trivet usage shows which prefixes take the space"
 	}
-	return a.deferIfStale("", p)
+	return a.indexes.deferIfStale("", p)
 }
 
 // drainsQueue reports whether the operation is a receive or a nack. Both may add data, but workers need them to
@@ -137,4 +140,16 @@ func (st *state) quotaCause(t totals) string {
 		return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
 	}
 	return ""
+}
+
+// roomForError reports whether there is space to store a job's error. A nack is never rejected for lack of
+// space, so errors could otherwise fill the store and block other writes. A prefix may use up to twice its
+// quota, because the attempt counts of a full queue alone exceed the quota. The whole store may use 90% of its quota.
+func (a *applier) roomForError(j job) bool {
+	key, quota := cast.String(j.appendKey(nil, partError)), a.quota(a.totals)
+	full := func(q PrefixQuota) bool {
+		return (q.UsedBytes-q.EvictableBytes)/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix)
+	}
+	childIsFull := func(q *childQuota) bool { return strings.HasPrefix(key, q.Prefix) && full(*q.child(q.childOf(key))) }
+	return (quota == 0 || a.unevictable() <= quota-quota/10) && !slices.ContainsFunc(a.limits.quotas, full) && !slices.ContainsFunc(a.limits.childQuotas, childIsFull)
 }

@@ -56,6 +56,11 @@ type trackedCache struct {
 // round has the revision and the turnover at its start.
 type round struct{ revision, turnoverBytes uint64 }
 
+func newReadTracker() readTracker { return readTracker{wake: make(chan struct{}, 1)} }
+
+// stop ends the tracking until NextReadReport reconsiders the caches.
+func (t *readTracker) stop() { t.caches.Store(nil) }
+
 func (t *readTracker) tracking() bool { return t.caches.Load() != nil }
 
 // note records a get of a key's newest version, which may be nil or a tombstone. key is not retained.
@@ -63,6 +68,11 @@ func (t *readTracker) note(key string, v *keyindex.Version, lastReads *btrees.Ma
 	if t.tracking() && v.Evictable() {
 		t.noteEvictable(key, v, lastReads)
 	}
+}
+
+// noteRead is readTracker.note for a get outside a View.
+func (room *limitRoom) noteRead(t *readTracker, key string, v *keyindex.Version) {
+	t.note(key, v, room.lastReads.Map)
 }
 
 func (t *readTracker) noteEvictable(key string, v *keyindex.Version, lastReads *btrees.Map[string, uint64]) {
@@ -159,7 +169,7 @@ func (s *Store) NextReadReport() *trivetpb.Command {
 	for _, key := range noted.All() { // an earlier report or a write may have made it young since it was noted
 		slot, _ := t.slotOf(key, 0)
 		slot.Store(0) // the report may be lost
-		if v := st.table.Find(key).Newest(); v.Evictable() && lastUse(key, v, st.lastReads.Map) < t.roundStart(key, v) {
+		if v := st.keys.find(key).Newest(); v.Evictable() && lastUse(key, v, st.limits.lastReads.Map) < t.roundStart(key, v) {
 			keys = append(keys, []byte(key))
 		}
 	}
@@ -173,14 +183,14 @@ func (s *Store) NextReadReport() *trivetpb.Command {
 // track decides which caches to track, and starts the rounds that are due.
 func (t *readTracker) track(st *state) {
 	if st.totals.evictables == 0 || st.Settings.Level < levels.Reads {
-		t.caches.Store(nil)
+		t.stop()
 		return
 	}
 	quota := st.quota(st.totals)
 	storeIsFilling := quota != 0 && st.charged(st.totals) > quota/2
-	quotas := st.allQuotas()
+	quotas := st.limits.allQuotas()
 	caches, tracked := make([]trackedCache, 1+len(quotas)), false
-	if shared := st.chargeFor(st.evictables.shared); shared > 0 && (storeIsFilling || shared > st.shareLimit()/2) {
+	if shared := st.chargeFor(st.limits.evictables.shared); shared > 0 && (storeIsFilling || shared > st.shareLimit()/2) {
 		caches[0].rounds, tracked = t.rounds(st, "", quotas.uncovered()), true
 	}
 	for i, q := range quotas {
@@ -193,7 +203,7 @@ func (t *readTracker) track(st *state) {
 		}
 	}
 	if !tracked {
-		t.caches.Store(nil)
+		t.stop()
 		return
 	}
 	if t.handled == nil {
@@ -211,7 +221,7 @@ func (t *readTracker) rounds(st *state, prefix string, ranges []agetree.Range) (
 	var bytes uint64
 	for class, current := range slices.Backward(rounds[:]) {
 		for _, r := range ranges {
-			bytes += st.evictables.classes[class].Size(r).Bytes
+			bytes += st.limits.evictables.classes[class].Size(r).Bytes
 		}
 		if current.revision == 0 || t.turnoverBytes-current.turnoverBytes > bytes/roundsPerClass {
 			rounds[class] = round{st.revision, t.turnoverBytes}

@@ -161,7 +161,7 @@ func TestOnlyAGetThatMayBeReportedSearchesTheLastReads(t *testing.T) {
 	fine(t, s, 0, quotaCommand("cache/", 2000*maxReportKeys))
 	fillCache(t, s, maxReportKeys+2)
 	noSearch := func(key, why string) {
-		require.NotPanics(t, func() { s.tracker.note(key, s.state.table.Find(key).Newest(), nil) }, why)
+		require.NotPanics(t, func() { s.tracker.note(key, s.state.keys.table.Find(key).Newest(), nil) }, why)
 	}
 	key := cacheKey(0)
 	s.Get([]byte(key))

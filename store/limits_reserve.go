@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"trivet/internal/sizing"
-	"trivet/store/internal/btrees"
 	"trivet/store/internal/cast"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/levels"
@@ -53,7 +52,8 @@ func (st *state) reserve(t totals) uint64 {
 	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)
 	later := uint64(max(r.maxBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
 	later += uint64(t.evictables) * lastReadHeapBytes * cast.Bit(st.Settings.Level >= levels.Reads) // so that no read lowers the quota
-	return t.dataHeapBytes(len(st.dates.Of), btrees.Of(&st.queues).Len(), st.childQuotas.heapBytes()) + later - st.charged(t)
+	_, dated := st.leases.counts()
+	return t.dataHeapBytes(dated, st.queues.count(), st.limits.childQuotas.heapBytes()) + later - st.charged(t)
 }
 
 // quota returns the limit of st.charged(t); 0 for none.

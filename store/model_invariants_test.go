@@ -16,8 +16,11 @@ import (
 
 // requireRestSound checks, between entries, everything derived from leases, locks, sessions and cached results.
 func requireRestSound(t require.TestingT, st *state) {
+	for _, ofEntry := range []any{st.leases.leaseScratch, st.queues.queueScratch, st.indexes.indexScratch, st.limits.limitScratch} {
+		require.Zero(t, ofEntry)
+	}
 	keys := map[uint64][]string{}
-	st.tree.Scan(func(c *keyindex.Chain) bool {
+	st.keys.tree.Scan(func(c *keyindex.Chain) bool {
 		if id := leaseOf(c.Newest()); id != 0 {
 			keys[id] = append(keys[id], c.Key())
 		}
@@ -27,7 +30,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	dues := map[*ledger.Due]uint64{}
 	audit := &ledger.Audit{Dues: dues}
 	var locks, dates, datedKeys, realKeys, provisional int
-	btrees.Of(st.leases.Map).Scan(func(id uint64, l lease) bool {
+	btrees.Of(st.leases.byID.Map).Scan(func(id uint64, l lease) bool {
 		require.Equal(t, len(keys[id]), l.run.keys.Len(), "lease %d", id)
 		if len(keys[id]) > 0 {
 			require.Equal(t, keys[id], l.run.keys.All(), "lease %d", id)
@@ -36,17 +39,17 @@ func requireRestSound(t require.TestingT, st *state) {
 		require.False(t, l.own && l.run.keys.Len() == 0 && st.Settings.Level != levels.Groups, "lease %d of a single put has no key", id)
 		if l.lock != "" {
 			locks++
-			held, ok := st.locks.Get(l.lock)
+			held, ok := st.leases.locks.Get(l.lock)
 			require.True(t, ok && held.lease == id, "lease %d and the lock %q", id, l.lock)
 		}
 		rest += l.hash(id)
 		for _, key := range l.run.keys.All() {
-			if d, ok := st.real.keys.Get(key); ok || l.real() {
+			if d, ok := st.leases.real.keys.Get(key); ok || l.real() {
 				require.Equal(t, datetree.Date{Deadline: l.realMS, Lease: id}, d, "real-time deadline of %q", key)
 				realKeys++
 			}
 		}
-		if _, ok := btrees.Of(&st.real.provisional).Get(id); ok || l.provisional {
+		if _, ok := btrees.Of(&st.leases.real.provisional).Get(id); ok || l.provisional {
 			require.True(t, ok && l.provisional, "provisional deadline of lease %d", id)
 			provisional++
 		}
@@ -55,27 +58,27 @@ func requireRestSound(t require.TestingT, st *state) {
 			return true
 		}
 		dates++
-		require.Same(t, &l.run.due, st.dates.Of[l.run.due.Index])
+		require.Same(t, &l.run.due, st.leases.dates.Of[l.run.due.Index])
 		for _, key := range l.run.keys.All() {
-			d, _ := st.datedKeys.Get(key)
+			d, _ := st.leases.datedKeys.Get(key)
 			require.Equal(t, !l.delay, d == datetree.Date{Deadline: l.deadlineMS, Lease: id}, "dated key %q", key)
 			datedKeys += int(cast.Bit(!l.delay))
 		}
 		return true
 	})
 	require.Empty(t, keys, "keys of leases that are not there")
-	require.Equal(t, st.locks.Len(), locks)
-	require.Len(t, st.dates.Of, dates)
-	require.Len(t, slices.Collect(st.datedKeys.Due("", "", ledger.Never)), datedKeys)
-	require.Len(t, slices.Collect(st.real.keys.Due("", "", ledger.Never)), realKeys)
+	require.Equal(t, st.leases.locks.Len(), locks)
+	require.Len(t, st.leases.dates.Of, dates)
+	require.Len(t, slices.Collect(st.leases.datedKeys.Due("", "", ledger.Never)), datedKeys)
+	require.Len(t, slices.Collect(st.leases.real.keys.Due("", "", ledger.Never)), realKeys)
 	require.Equal(t, realKeys, st.totals.realKeys)
-	require.Equal(t, provisional, btrees.Of(&st.real.provisional).Len())
+	require.Equal(t, provisional, btrees.Of(&st.leases.real.provisional).Len())
 	queued := 0
-	btrees.Of(st.locks.Map).Scan(func(name string, l lock) bool {
+	btrees.Of(st.leases.locks.Map).Scan(func(name string, l lock) bool {
 		rest += l.hash(name)
 		if l.queue != nil {
 			btrees.Of(l.queue).Scan(func(token uint64, _ struct{}) bool {
-				w, ok := st.waiters.Get(token)
+				w, ok := st.leases.waiters.Get(token)
 				require.True(t, ok && w.lock == name, "token %d waits for %q", token, name)
 				require.Greater(t, token, l.token)
 				queued++
@@ -84,28 +87,28 @@ func requireRestSound(t require.TestingT, st *state) {
 		}
 		return true
 	})
-	require.Equal(t, st.waiters.Len(), queued)
-	btrees.Of(st.waiters.Map).Scan(func(token uint64, w waiter) bool {
+	require.Equal(t, st.leases.waiters.Len(), queued)
+	btrees.Of(st.leases.waiters.Map).Scan(func(token uint64, w waiter) bool {
 		rest += w.hash(token)
 		dues[w.due] = w.deadlineMS
 		return true
 	})
 	var ofLocks uint64
-	btrees.Of(st.locks.Map).Scan(func(name string, l lock) bool { ofLocks += lockBytes(name, l.owner); return true })
-	btrees.Of(st.waiters.Map).Scan(func(_ uint64, w waiter) bool { ofLocks += lockBytes(w.lock, w.owner); return true })
+	btrees.Of(st.leases.locks.Map).Scan(func(name string, l lock) bool { ofLocks += lockBytes(name, l.owner); return true })
+	btrees.Of(st.leases.waiters.Map).Scan(func(_ uint64, w waiter) bool { ofLocks += lockBytes(w.lock, w.owner); return true })
 	require.EqualValues(t, ofLocks, st.Shares[ledger.SharedLockBytes].Total())
-	st.pools.Audit(audit, func(id uint64) (string, uint64) { l, _ := st.leases.Get(id); return l.pool, l.instance })
+	st.pools.Audit(audit, func(id uint64) (string, uint64) { l, _ := st.leases.byID.Get(id); return l.pool, l.instance })
 	st.sessions.Audit(audit)
 	for r, n := range map[ledger.Resource]int{
-		ledger.SharedLeases: st.leases.Len() - locks - st.totals.ttls,
+		ledger.SharedLeases: st.leases.byID.Len() - locks - st.totals.ttls,
 		ledger.SharedLocks:  locks, ledger.SharedWaiters: queued,
 	} {
 		require.EqualValues(t, n, st.Shares[r].Total(), ledger.ResourceNames[r])
 	}
 	st.apiTokens.Audit(audit)
 	require.Empty(t, audit.Faults)
-	btrees.Of(st.stale.Map).Scan(func(key string, _ staleDocument) bool {
-		require.False(t, st.table.Find(key).Newest().Live(), "stale document %q", key)
+	btrees.Of(st.indexes.stale.Map).Scan(func(key string, _ staleDocument) bool {
+		require.False(t, st.keys.table.Find(key).Newest().Live(), "stale document %q", key)
 		rest += staleHash(key)
 		return true
 	})
@@ -124,7 +127,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		}
 	}
 	require.Empty(t, dues, "deadlines that are in no heap")
-	if u := st.upload; u != nil {
+	if u := st.snapshots.upload; u != nil {
 		again := upload{id: u.id, deadlineMS: u.deadlineMS}
 		for i := range u.chunkCount() {
 			c, err := u.chunkAt(i)
@@ -134,10 +137,10 @@ func requireRestSound(t require.TestingT, st *state) {
 		}
 		require.Equal(t, u.hash(), again.hash())
 	}
-	requireFrozen(t, st.leases.Map, st.leases.Frozen)
-	requireFrozen(t, st.locks.Map, st.locks.Frozen)
-	requireFrozen(t, st.waiters.Map, st.waiters.Frozen)
-	requireFrozen(t, st.stale.Map, st.stale.Frozen)
+	requireFrozen(t, st.leases.byID.Map, st.leases.byID.Frozen)
+	requireFrozen(t, st.leases.locks.Map, st.leases.locks.Frozen)
+	requireFrozen(t, st.leases.waiters.Map, st.leases.waiters.Frozen)
+	requireFrozen(t, st.indexes.stale.Map, st.indexes.stale.Frozen)
 }
 
 func requireFrozen[K interface{ ~uint64 | ~string }, V any](t require.TestingT, m, frozen *btrees.Map[K, V]) {

@@ -35,7 +35,7 @@ func (g *explorer) ttl() uint64 { return oneOf[uint64](g.Rand, 1000, 1000, 1500,
 func (g *explorer) date() uint64 { return g.unixMS + oneOf[uint64](g.Rand, 0, 500, 2000, 3_600_000) }
 
 func (g *explorer) lease() uint64 {
-	return oneOf(g.Rand, append(btrees.Of(g.s.state.leases.Map).Keys(), 9)...)
+	return oneOf(g.Rand, append(btrees.Of(g.s.state.leases.byID.Map).Keys(), 9)...)
 }
 
 func (g *explorer) session() uint64 {
@@ -49,10 +49,10 @@ func (g *explorer) session() uint64 {
 
 // lockToken returns a token that was issued recently.
 func (g *explorer) lockToken(name string) uint64 {
-	if l, held := g.s.state.locks.Get(name); held && !g.oneIn(3) {
+	if l, held := g.s.state.leases.locks.Get(name); held && !g.oneIn(3) {
 		return l.token
 	}
-	return oneOf(g.Rand, append(btrees.Of(g.s.state.waiters.Map).Keys(), 1)...)
+	return oneOf(g.Rand, append(btrees.Of(g.s.state.leases.waiters.Map).Keys(), 1)...)
 }
 
 func (g *explorer) liveKeys(prefix string) (keys []string) {

@@ -48,16 +48,16 @@ func (t readyTimes) with(revision, nowMS uint64) (next readyTimes) {
 // recordReadyTime records the entry's Unix time in readyTimes if needed. revision is the first revision that the entry
 // created, if it created any.
 func (a *applier) recordReadyTime(revision uint64) {
-	if a.unixMS == 0 || a.replaced || btrees.Of(&a.queues).Len() == 0 {
+	if a.unixMS == 0 || a.replaced || btrees.Of(&a.queues.byName).Len() == 0 {
 		return
 	}
-	if times := a.readyTimes.unixMS; len(times) > 0 {
+	if times := a.queues.readyTimes.unixMS; len(times) > 0 {
 		last := times[len(times)-1]
-		if len(a.changedQueues) == 0 || revision > a.revision || max(last, a.unixMS)-min(last, a.unixMS) < readyStepMS {
+		if len(a.queues.changed) == 0 || revision > a.revision || max(last, a.unixMS)-min(last, a.unixMS) < readyStepMS {
 			return
 		}
 	}
-	a.readyTimes = a.readyTimes.with(revision, a.unixMS)
+	a.queues.readyTimes = a.queues.readyTimes.with(revision, a.unixMS)
 }
 
 func validReadyTimes(h *trivetpb.SnapshotHeader) bool {

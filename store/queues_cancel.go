@@ -64,6 +64,11 @@ type plannedDeletion struct {
 	unwritten string
 }
 
+// beginTxn plans the deletions of a transaction whose comparisons have the outcomes in path. endTxn must follow.
+func (room *queueRoom) beginTxn(txn *trivetpb.TxnOp, path []bool) { room.planned.plan(txn, path) }
+
+func (room *queueRoom) endTxn() { room.planned = plannedDeletions{} }
+
 func (d *plannedDeletions) get(name uniqueName) (planned plannedDeletion) {
 	if btrees.Of(&d.byName).Len() > 0 {
 		planned, _ = btrees.Of(&d.byName).Get(name.queue + "/" + name.key)

@@ -139,7 +139,7 @@ func (a *applier) joinGroup(j job) bool {
 	if len(group) == 0 || a.Settings.Level < levels.Groups {
 		return false
 	}
-	a.unsettled.groups = append(a.unsettled.groups, groupName{j.queue, string(group)})
+	a.queues.unsettled.groups = append(a.queues.unsettled.groups, groupName{j.queue, string(group)})
 	return true
 }
 
@@ -192,7 +192,7 @@ func (a *applier) holdGroup(j job) bool {
 	case taken.Mod > a.revision:
 		return false
 	}
-	l, _ := a.leases.Get(taken.Lease())
+	l, _ := a.leases.get(taken.Lease())
 	hold := a.grantPerKeyLease(lease{ttlMS: cmp.Or(l.ttlMS, defaultVisibilityMS), urgent: true})
 	return a.setPart(j, partTaken, append([]byte(queuekey.DeletedReceipt), taken.Bytes()...), hold) == nil
 }

@@ -62,7 +62,7 @@ func TestRaisingTheLevelDoesNotRebuildQueues(t *testing.T) {
 	for i := range jobs {
 		do(t, s, groupOp("a", "", 0), putOp(fmt.Sprint("queues/q/data/", i), ""), putOp(fmt.Sprint("queues/q/dead/", i), ""))
 	}
-	q, _ := btrees.Of(&s.state.queues).Get("q")
+	q, _ := btrees.Of(&s.state.queues.byName).Get("q")
 	before := q.dump()
 	apply(t, s, levelEntry(levels.QueueControl))
 	require.Equal(t, before, q.dump())

@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"trivet/internal/queuekey"
@@ -53,10 +51,10 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 			return p
 		}
 	} else if len(op.Unique) > 0 {
-		if q, ok := btrees.Of(&a.queues).Get(j.queue); ok {
+		if q, ok := btrees.Of(&a.queues.byName).Get(j.queue); ok {
 			j.id = q.unique.unstarted.with(unique.key)
 		}
-		if j.id = cmp.Or(j.id, a.planned.get(unique).unwritten); j.id != "" {
+		if j.id = cmp.Or(j.id, a.queues.planned.get(unique).unwritten); j.id != "" {
 			enqueued.Id, enqueued.Merged = []byte(j.id), true
 			return nil
 		}
@@ -65,13 +63,13 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		if !a.budget.walk(1) {
 			return a.budget.checkExhausted()
 		}
-		j.id = queuekey.NewID(a.revision+1, a.enqueued)
-		a.enqueued++
+		j.id = queuekey.NewID(a.revision+1, a.queues.enqueued)
+		a.queues.enqueued++
 	}
-	if a.planned.get(unique).left > 0 {
+	if a.queues.planned.get(unique).left > 0 {
 		// The transaction may write nothing and leave its revision to the next one, so use a sequence that no job reaches.
-		enqueued.Id = []byte(queuekey.NewID(a.revision+1, 1<<63|a.enqueued))
-		a.planned.withhold(unique, string(enqueued.Id))
+		enqueued.Id = []byte(queuekey.NewID(a.revision+1, 1<<63|a.queues.enqueued))
+		a.queues.planned.withhold(unique, string(enqueued.Id))
 		return nil
 	}
 	enqueued.Id = []byte(j.id)
@@ -112,7 +110,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	received := &trivetpb.ReceiveResult{}
 	result.Result = &trivetpb.Result_Receive{Receive: received}
 	j := job{queue: cast.String(op.Queue)}
-	q, ok := btrees.Of(&a.queues).Get(j.queue)
+	q, ok := btrees.Of(&a.queues.byName).Get(j.queue)
 	if !ok || q.available(op) == 0 {
 		return nil
 	}
@@ -204,7 +202,7 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 			return a.nack(j, op)
 		}
 	case trivetpb.JobOp_EXTEND:
-		if l, ok := a.leases.Get(taken.Lease()); ok {
+		if l, ok := a.leases.get(taken.Lease()); ok {
 			return a.renewAtCommit(taken.Lease(), l)
 		}
 		return nil
@@ -223,8 +221,8 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 
 // deleteJob deletes all keys of a job. Below levels.QueueControl, it leaves some to settleJobs.
 func (a *applier) deleteJob(j job) *trivetpb.Problem {
-	defer a.forgetDeletions(len(a.unsettled.deletions))
-	if q, ok := btrees.Of(&a.queues).Get(j.queue); ok && a.Settings.Level >= levels.QueueControl {
+	defer a.forgetDeletions(len(a.queues.unsettled.deletions))
+	if q, ok := btrees.Of(&a.queues.byName).Get(j.queue); ok && a.Settings.Level >= levels.QueueControl {
 		for part := partGroup; part < partSettings; part++ {
 			if q.keys[part] > 0 {
 				a.deleteOrLeaveStray(j, part)
@@ -239,19 +237,19 @@ func (a *applier) deleteOrLeaveStray(j job, parts ...jobPart) {
 	for _, part := range parts {
 		if a.deleteParts(j, part) != nil && a.Settings.Level >= levels.JobEnds {
 			c := a.jobChain(j, part)
-			a.strayKeys = append(a.strayKeys, change{c, c.Newest()})
+			a.queues.strayKeys = append(a.queues.strayKeys, change{c, c.Newest()})
 		}
 	}
 }
 
 // deleteStrayKeys deletes the keys that deleteOrLeaveStray has left. The deletions get a revision of their own.
 func (a *applier) deleteStrayKeys() {
-	if len(a.strayKeys) == 0 {
+	if len(a.queues.strayKeys) == 0 {
 		return
 	}
 	a.begin()
-	for _, stray := range a.strayKeys {
-		if a.table.Find(stray.chain.Key()).Newest() == stray.v { // neither undone nor changed since
+	for _, stray := range a.queues.strayKeys {
+		if a.keys.find(stray.chain.Key()).Newest() == stray.v { // neither undone nor changed since
 			a.erase(stray.chain, stray.v)
 		}
 	}
@@ -294,29 +292,17 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 	return a.setPart(j, partError, text, 0)
 }
 
-// roomForError reports whether there is space to store a job's error. A nack is never rejected for lack of
-// space, so errors could otherwise fill the store and block other writes. A prefix may use up to twice its
-// quota, because the attempt counts of a full queue alone exceed the quota. The whole store may use 90% of its quota.
-func (a *applier) roomForError(j job) bool {
-	key, quota := cast.String(j.appendKey(nil, partError)), a.quota(a.totals)
-	full := func(q PrefixQuota) bool {
-		return (q.UsedBytes-q.EvictableBytes)/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix)
-	}
-	childIsFull := func(q *childQuota) bool { return strings.HasPrefix(key, q.Prefix) && full(*q.child(q.childOf(key))) }
-	return (quota == 0 || a.unevictable() <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full) && !slices.ContainsFunc(a.childQuotas, childIsFull)
-}
-
 // retry clears the attempts and the error of a dead or delayed job, and makes the job ready unless its group
 // blocks it.
 func (a *applier) retry(j job) *trivetpb.Problem {
 	var member groupMember
-	if q, ok := btrees.Of(&a.queues).Get(j.queue); ok && a.Settings.Level >= levels.Groups {
+	if q, ok := btrees.Of(&a.queues.byName).Get(j.queue); ok && a.Settings.Level >= levels.Groups {
 		member, _ = btrees.Of(&q.groups.byID).Get(j.id)
 	}
 	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked || a.canceled(j) {
 		return trivetpb.Problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")
 	}
-	defer a.forgetDeletions(len(a.unsettled.deletions))
+	defer a.forgetDeletions(len(a.queues.unsettled.deletions))
 	if !member.holds() && a.hasPart(j, partDelayed) {
 		a.requeueInGroup(j)
 	}
@@ -346,7 +332,7 @@ func (a *applier) leasedKeyDeleted(key string) {
 	case a.Settings.Level < levels.OneVersion:
 		a.endDelay(j)
 	default:
-		a.unsettled.delays = append(a.unsettled.delays, j)
+		a.queues.unsettled.delays = append(a.queues.unsettled.delays, j)
 	}
 }
 
@@ -364,7 +350,7 @@ func (a *applier) endDelay(j job) {
 
 func (a *applier) setPart(j job, part jobPart, value []byte, lease uint64) *trivetpb.Problem {
 	key := cast.String(j.appendKey(make([]byte, 0, len(j.queue)+len(j.id)+16), part))
-	c := a.table.Find(key)
+	c := a.keys.find(key)
 	if p := a.writable(key, c); p != nil {
 		return p
 	}

@@ -92,8 +92,8 @@ func (st *state) tracks(part jobPart) bool {
 
 // jobChain returns the chain of a job's key, or nil.
 func (st *state) jobChain(j job, part jobPart) *keyindex.Chain {
-	st.jobKey = j.appendKey(st.jobKey[:0], part)
-	return st.table.Find(cast.String(st.jobKey))
+	st.queues.jobKey = j.appendKey(st.queues.jobKey[:0], part)
+	return st.keys.find(cast.String(st.queues.jobKey))
 }
 
 func (st *state) hasPart(j job, part jobPart) bool { return st.jobChain(j, part).Newest().Live() }
@@ -114,14 +114,14 @@ func valueIn(v *keyindex.Version) []byte {
 // key.
 func (st *state) trackJobKey(j job, part jobPart, change int) (was groupMember) {
 	st.totals.retries.count(j, part, change)
-	q, ok := btrees.Of(&st.queues).Get(j.queue)
+	q, ok := btrees.Of(&st.queues.byName).Get(j.queue)
 	if !ok {
 		q = new(queue)
-		btrees.Of(&st.queues).Set(j.queue, q)
+		btrees.Of(&st.queues.byName).Set(j.queue, q)
 	}
 	if q.keys[part] += change; q.keys == [jobParts]int{} {
-		btrees.Of(&st.queues).Delete(j.queue)
-		st.retaining.Remove(j.queue)
+		btrees.Of(&st.queues.byName).Delete(j.queue)
+		st.queues.retaining.Remove(j.queue)
 		return was
 	}
 	if part == partDead || part == partSettings {
@@ -182,27 +182,27 @@ func (a *applier) jobKeyChanged(c *keyindex.Chain, change int) {
 		return
 	}
 	was := a.trackJobKey(j, part, change)
-	if n := len(a.changedQueues); n == 0 || a.changedQueues[n-1] != j.queue {
-		a.changedQueues = append(a.changedQueues, j.queue)
+	if n := len(a.queues.changed); n == 0 || a.queues.changed[n-1] != j.queue {
+		a.queues.changed = append(a.queues.changed, j.queue)
 	}
 	if a.Settings.Level < levels.Groups {
 		return
 	}
 	if was.holds() {
-		a.unsettled.groups = append(a.unsettled.groups, groupName{j.queue, was.group})
+		a.queues.unsettled.groups = append(a.queues.unsettled.groups, groupName{j.queue, was.group})
 	}
 	lost := change < 0 && (part == partData || part.IsTimer())
 	if a.Settings.Level >= levels.QueueControl {
 		lost = lost || change < 0 && part == partJob || was.blocked && part == partGroup && was.group != cast.String(a.groupOf(j))
 	}
 	if lost {
-		a.unsettled.deletions = append(a.unsettled.deletions, jobDeletion{j, part, a.expiring})
+		a.queues.unsettled.deletions = append(a.queues.unsettled.deletions, jobDeletion{j, part, a.expiring})
 	}
 }
 
 // scanJobKeys visits the live keys of all queues.
 func (st *state) scanJobKeys(visit func(job, jobPart)) {
-	st.tree.Ascend(queuePrefix, func(c *keyindex.Chain) bool {
+	st.keys.ascend(queuePrefix, func(c *keyindex.Chain) bool {
 		if j, part, ok := parseJobKey(c.Key()); ok && st.tracks(part) && c.Newest().Live() {
 			visit(j, part)
 		}
@@ -227,7 +227,7 @@ func (st *state) upgradeQueues() {
 			}
 		}
 	})
-	btrees.Of(&st.queues).Scan(func(name string, q *queue) bool {
+	btrees.Of(&st.queues.byName).Scan(func(name string, q *queue) bool {
 		st.trackRetaining(name, q)
 		return true
 	})
@@ -265,11 +265,11 @@ func (st *state) queueInfo(name string, q *queue) QueueInfo {
 		Dead: uint64(q.keys[partDead]), Blocked: uint64(q.groups.blocked.len()), Paused: q.paused, RetentionMS: q.retentionMS,
 	}
 	if oldest, ok := q.ready.byRevision.min(); ok {
-		info.ReadySinceMS = st.readyTimes.at(oldest.rank)
+		info.ReadySinceMS = st.queues.readyTimes.at(oldest.rank)
 	}
 	if oldest, ok := q.groups.blocked.min(); ok && st.Settings.Level >= levels.QueueControl {
 		member, _ := btrees.Of(&q.groups.byID).Get(oldest.id)
-		info.BlockedSinceMS, info.BlockedGroup = st.readyTimes.at(oldest.rank), member.group
+		info.BlockedSinceMS, info.BlockedGroup = st.queues.readyTimes.at(oldest.rank), member.group
 	}
 	return info
 }
@@ -278,7 +278,7 @@ func (st *state) queueInfo(name string, q *queue) QueueInfo {
 func (s *Store) Queue(name string) (info QueueInfo, revision uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if q, ok := btrees.Of(&s.state.queues).Get(name); ok {
+	if q, ok := btrees.Of(&s.state.queues.byName).Get(name); ok {
 		return s.state.queueInfo(name, q), s.state.revision
 	}
 	return QueueInfo{Name: name}, s.state.revision
@@ -289,7 +289,7 @@ func (s *Store) Queue(name string) (info QueueInfo, revision uint64) {
 func (s *Store) Queues(after string, limit int) (infos []QueueInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	btrees.Of(&s.state.queues).Ascend(after+"\x00", func(name string, q *queue) bool {
+	btrees.Of(&s.state.queues.byName).Ascend(after+"\x00", func(name string, q *queue) bool {
 		if more = len(infos) >= limit; !more {
 			infos = append(infos, s.state.queueInfo(name, q))
 		}

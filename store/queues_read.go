@@ -52,7 +52,7 @@ func (s *Store) Job(queue, id string) (info JobInfo, revision uint64, ok bool) {
 	st := s.state
 	var keys [jobParts]*keyindex.Version
 	for part := range st.partsOfAJob() { // not with jobChain, which uses the writer's scratch space
-		keys[part] = st.table.Find(string(job{queue, id}.appendKey(nil, part))).Newest()
+		keys[part] = st.keys.find(string(job{queue, id}.appendKey(nil, part))).Newest()
 	}
 	info = JobInfo{
 		ID: id, Value: valueIn(keys[partData]), Group: nameIn(keys[partGroup]), Unique: nameIn(keys[partUnique]), Error: valueIn(keys[partError]),
@@ -65,7 +65,7 @@ func (s *Store) Job(queue, id string) (info JobInfo, revision uint64, ok bool) {
 	for _, of := range statesOfParts {
 		if v := keys[of.part]; v.Live() {
 			info.State = of.state
-			if l, ok := st.leases.Get(v.Lease()); ok {
+			if l, ok := st.leases.get(v.Lease()); ok {
 				info.Lease = st.leaseInfo(v.Lease(), l)
 			}
 			break
@@ -86,7 +86,7 @@ func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (i
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	switch q, ok := btrees.Of(&s.state.queues).Get(queue); {
+	switch q, ok := btrees.Of(&s.state.queues.byName).Get(queue); {
 	case !ok:
 	case state == JobReady:
 		ids = append(firstIDs(&q.ready.fresh, from, limit, nil), firstIDs(&q.ready.retried, from, limit, nil)...)

@@ -72,11 +72,11 @@ func (a *applier) changeSetting(op *trivetpb.JobOp) *trivetpb.Problem {
 
 // relievesQueue reports whether the operation changes a setting of a queue that has jobs. Such an operation is
 // exempt from the quotas, because it may be needed to empty a full store.
-func (st *state) relievesQueue(op *trivetpb.Op) bool {
+func (room *queueRoom) relievesQueue(op *trivetpb.Op) bool {
 	if !changesSetting(op.GetJob()) {
 		return false
 	}
-	q, ok := btrees.Of(&st.queues).Get(cast.String(op.GetJob().Queue))
+	q, ok := btrees.Of(&room.byName).Get(cast.String(op.GetJob().Queue))
 	return ok && q.keys[partData] > 0
 }
 
@@ -111,15 +111,15 @@ func (st *state) retentionOf(j job) (ms uint64) {
 
 func (st *state) trackRetaining(name string, q *queue) {
 	if st.Settings.Level < levels.QueueControl || q.dead.without(q.retentionMS) == "" {
-		st.retaining.Remove(name)
+		st.queues.retaining.Remove(name)
 	} else {
-		st.retaining.Add(name)
+		st.queues.retaining.Add(name)
 	}
 }
 
 // markDead writes dead/ID with the queue's retention.
 func (a *applier) markDead(j job) *trivetpb.Problem {
-	if q, ok := btrees.Of(&a.queues).Get(j.queue); ok && q.retentionMS != 0 {
+	if q, ok := btrees.Of(&a.queues.byName).Get(j.queue); ok && q.retentionMS != 0 {
 		return a.setPart(j, partDead, strconv.AppendUint([]byte(retainedPrefix), q.retentionMS, 10), a.grantTTL(q.retentionMS, false))
 	}
 	return a.setPart(j, partDead, nil, 0)
@@ -127,9 +127,9 @@ func (a *applier) markDead(j job) *trivetpb.Problem {
 
 // applyRetentionsUntil is the background step that applies changed retentions.
 func (a *applier) applyRetentionsUntil(work uint64) {
-	for a.budget.work < work && a.retaining.Len() > 0 {
-		name := a.retaining.KeyAt(0)
-		q, _ := btrees.Of(&a.queues).Get(name)
+	for a.budget.work < work && a.queues.retaining.Len() > 0 {
+		name := a.queues.retaining.KeyAt(0)
+		q, _ := btrees.Of(&a.queues.byName).Get(name)
 		_ = a.markDead(job{name, q.dead.without(q.retentionMS)}) // only a second write in one revision can fail
 	}
 	a.commitChanges()
@@ -139,7 +139,7 @@ func (a *applier) applyRetentionsUntil(work uint64) {
 // letter that applyRetentionsUntil has not reached yet, it rewrites the dead letter with the current retention instead
 // of letting it expire. It reports whether it did.
 func (a *applier) replaceOutdatedRetention(l lease) bool {
-	if a.retaining.Len() == 0 || a.Settings.Level < levels.JobEnds || !l.own || l.run.keys.Len() != 1 {
+	if a.queues.retaining.Len() == 0 || a.Settings.Level < levels.JobEnds || !l.own || l.run.keys.Len() != 1 {
 		return false
 	}
 	key := l.run.keys.KeyAt(0)
@@ -147,7 +147,7 @@ func (a *applier) replaceOutdatedRetention(l lease) bool {
 	if !ok || part != partDead {
 		return false
 	}
-	q, _ := btrees.Of(&a.queues).Get(j.queue)
+	q, _ := btrees.Of(&a.queues.byName).Get(j.queue)
 	if ms := a.retentionOf(j); ms == 0 || ms == q.retentionMS || a.markDead(j) != nil {
 		return false
 	}

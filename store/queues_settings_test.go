@@ -23,7 +23,7 @@ func TestPauseRetentionAndUniqueJobsNeedLevelQueueControl(t *testing.T) {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(op))
 	}
 	do(t, s, putOp("queues/q/settings/paused", "true"), putOp("queues/q/unique/1", "u"))
-	require.Zero(t, btrees.Of(&s.state.queues).Len())
+	require.Zero(t, btrees.Of(&s.state.queues.byName).Len())
 	do(t, s, putOp("queues/q/data/1", ""), putOp("queues/q/jobs/1", ""))
 	require.True(t, s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte("q")}))
 	apply(t, s, levelEntry(levels.QueueControl))
@@ -63,7 +63,7 @@ func TestRetentionAppliesToExistingDeadLettersInSteps(t *testing.T) {
 	}
 	step(999)
 	require.EqualValues(t, 2*letters+1, s.Stats().Keys)
-	for s.state.leases.Len() > 0 {
+	for s.state.leases.byID.Len() > 0 {
 		step(1001)
 	}
 	require.EqualValues(t, 1, s.Stats().Keys)

@@ -32,13 +32,13 @@ func (u *unsettledJobs) reset() {
 // settleJobs makes the writes that follow from a.unsettled, as part of the current revision. It cannot fail: it
 // leaves a key unchanged if the command has already written it.
 func (a *applier) settleJobs() {
-	if len(a.unsettled.deletions)+len(a.unsettled.groups) == 0 {
+	if len(a.queues.unsettled.deletions)+len(a.queues.unsettled.groups) == 0 {
 		return
 	}
-	for _, j := range a.unsettled.delays {
+	for _, j := range a.queues.unsettled.delays {
 		a.endDelay(j)
 	}
-	for _, d := range a.unsettled.deletions {
+	for _, d := range a.queues.unsettled.deletions {
 		switch {
 		case a.Settings.Level >= levels.QueueControl:
 			a.settleDeletion(d)
@@ -52,10 +52,10 @@ func (a *applier) settleJobs() {
 			a.joinGroup(d.job)
 		}
 	}
-	for _, g := range a.unsettled.groups {
+	for _, g := range a.queues.unsettled.groups {
 		a.advanceGroup(g)
 	}
-	a.unsettled.reset()
+	a.queues.unsettled.reset()
 }
 
 // settleDeletion restores two invariants after a job's key was deleted: a job with a payload has a state, and a
@@ -100,7 +100,7 @@ func (a *applier) discard(j job) {
 // consistent.
 func (a *applier) forgetDeletions(n int) {
 	if a.Settings.Level >= levels.QueueControl {
-		a.unsettled.deletions = a.unsettled.deletions[:n]
+		a.queues.unsettled.deletions = a.queues.unsettled.deletions[:n]
 	}
 }
 
@@ -118,7 +118,7 @@ func (a *applier) attemptEnded(j job, expired bool) {
 
 // advanceGroup makes a group's next job ready if no other holds it.
 func (a *applier) advanceGroup(g groupName) {
-	q, ok := btrees.Of(&a.queues).Get(g.queue)
+	q, ok := btrees.Of(&a.queues.byName).Get(g.queue)
 	for ok {
 		j := job{g.queue, q.groups.successor(g.group)}
 		if j.id == "" || a.setPart(j, partJob, nil, 0) == nil {

@@ -41,9 +41,9 @@ func (st *state) trackUnique(q *queue, j job, has func(jobPart) bool) {
 // result what it found.
 func (a *applier) deleteByUniqueKey(queue, key string, result *trivetpb.JobResult) *trivetpb.Problem {
 	name := uniqueName{queue, key}
-	result.Deleted = a.planned.execute(name)
+	result.Deleted = a.queues.planned.execute(name)
 	for {
-		q, ok := btrees.Of(&a.queues).Get(queue) // a queue ends with its last key
+		q, ok := btrees.Of(&a.queues.byName).Get(queue) // a queue ends with its last key
 		if !ok {
 			return nil
 		}
@@ -71,7 +71,7 @@ func (a *applier) deleteWaiting(j job) *trivetpb.Problem {
 	if a.Settings.Level < levels.Cancel {
 		return a.deleteJob(j)
 	}
-	defer a.forgetDeletions(len(a.unsettled.deletions))
+	defer a.forgetDeletions(len(a.queues.unsettled.deletions))
 	a.deleteOrLeaveStray(j, partGroup, partError, partUnique)
 	p := a.deleteParts(j, partData)
 	a.deleteOrLeaveStray(j, partJob, partTries, partDelayed)

@@ -55,7 +55,7 @@ func (s *Store) JobWaiters() int { return int(s.jobWaiters.waiting.Load()) }
 func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	q, ok := btrees.Of(&s.state.queues).Get(cast.String(op.Queue))
+	q, ok := btrees.Of(&s.state.queues.byName).Get(cast.String(op.Queue))
 	return ok && q.available(op) > 0 || s.Loading()
 }
 
@@ -136,7 +136,7 @@ func (s *Store) dispatch(queue string) {
 	}
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	q, ok := btrees.Of(&s.state.queues).Get(queue)
+	q, ok := btrees.Of(&s.state.queues.byName).Get(queue)
 	revision := s.state.revision
 	line.claims -= len(line.until)
 	line.until = slices.DeleteFunc(line.until, func(until uint64) bool { return until <= revision })

@@ -109,11 +109,10 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		if !v.Live() {
 			return
 		}
-		if l, ok := in.rest.leases.Get(v.Lease()); ok && l.holds() {
+		if l, ok := in.rest.leases.get(v.Lease()); ok && l.holds() {
 			return // the key ends with its lock or instance, which is not restored
 		}
-		st.tree.AddLast(last)
-		st.table.Expect(last)
+		st.keys.load(last)
 		if v.Evictable() {
 			st.loadEvictable(last, in.lastRead)
 		}
@@ -128,7 +127,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 			last = c
 			if quota != 0 && in.backup > quota && !beyond {
 				beyond = true
-				st.tree, st.table = keyindex.NewTree(), keyindex.Table{}
+				st.keys = newKeyRoom()
 			}
 		}
 		if !beyond {
@@ -143,12 +142,11 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		return st, nil
 	}
 	finishKey()
-	st.table.Fill(st.tree)
+	st.keys.finishLoad()
 	in.loadIndexes(st)
 	st.loadQueues()
-	st.quotas, st.childQuotas = in.restoredQuotas, in.restoredChildQuotas()
-	st.recountShared()
-	st.readyTimes = in.rest.readyTimes
+	in.restoreQuotas(st)
+	st.queues.loadHeader(in.header)
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
 	st.seed, st.lineage = in.rest.seed, in.rest.lineage
@@ -157,7 +155,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	if in.leftoversLevel != 0 {
 		st.dropEmptyTTLs()
 	}
-	st.loadDatedKeys()
+	st.leases.loadDatedKeys()
 	st.pools.CopyFrom(&in.rest.pools)
 	st.sessions.TakeKeys(&in.rest.sessions)
 	return st, nil

@@ -99,8 +99,8 @@ func TestOversizedBackupIsReadToTheEndBelowFeatureLevel2(t *testing.T) {
 	file := largeBackup(t)
 	st, err := readBackup(bytes.NewReader(file), 1, 1, 1<<20)
 	require.NoError(t, err)
-	require.Zero(t, st.tree.Len())
-	require.Zero(t, st.table.Len())
+	require.Zero(t, st.keys.tree.Len())
+	require.Zero(t, st.keys.table.Len())
 	s := NewOfLevel(Level)
 	apply(t, s, quotaEntry(1, 1<<20))
 	fine(t, s, 1, chunksOf(5, file)...)
@@ -145,8 +145,8 @@ func TestSnapshotVerificationRetainsNoCachedResultsOrLocks(t *testing.T) {
 		in.keep = keep
 		require.NoError(t, in.readAll(func(*keyindex.Chain, *keyindex.Version) {}))
 		in.close()
-		require.Zero(t, in.rest.locks.Len()+in.rest.waiters.Len())
-		btrees.Of(in.rest.leases.Map).Scan(func(_ uint64, l lease) bool {
+		require.Zero(t, in.rest.leases.locks.Len()+in.rest.leases.waiters.Len())
+		btrees.Of(in.rest.leases.byID.Map).Scan(func(_ uint64, l lease) bool {
 			require.LessOrEqual(t, len(l.lock), 8)
 			require.True(t, keep == keepBackup || l.run.keys.Len() == 0)
 			return true
@@ -154,7 +154,7 @@ func TestSnapshotVerificationRetainsNoCachedResultsOrLocks(t *testing.T) {
 		for record := range in.rest.sessions.Freeze().Records {
 			require.Zero(t, record.GetAnswer().GetSession(), "a session has kept a result")
 		}
-		require.Nil(t, in.rest.upload.chunks)
+		require.Nil(t, in.rest.snapshots.upload.chunks)
 		answers, _ := in.rest.sessions.Results()
 		require.Equal(t, s.Stats().Answers, answers)
 	}
@@ -165,7 +165,7 @@ func TestSnapshotVerificationRetainsNoCachedResultsOrLocks(t *testing.T) {
 func TestBackupWithHugeRevisionIsRejected(t *testing.T) {
 	fileAt := func(revision, token uint64) []byte {
 		src := New()
-		src.state.revision, src.state.compactRevision, src.state.nextToken = revision, revision, token
+		src.state.revision, src.state.keys.compactRevision, src.state.nextToken = revision, revision, token
 		return snapshotOf(t, src).Bytes()
 	}
 	for _, file := range [][]byte{fileAt(maxBackupRevision+1, 1), fileAt(2, maxBackupRevision+1), fileAt(math.MaxInt64, math.MaxInt64)} {
@@ -207,7 +207,7 @@ func TestAStoreRestoredOverItsQuotaServesReadsAndDeletes(t *testing.T) {
 
 func TestBackupUploadMayExceedFourGiB(t *testing.T) {
 	s := storeAt(t, levels.Restore)
-	s.state.upload = &upload{id: 1, size: maxUploadBytes, deadlineMS: ledger.Never}
+	s.state.snapshots.upload = &upload{id: 1, size: maxUploadBytes, deadlineMS: ledger.Never}
 	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, maxUploadBytes, []byte("x"))}})[0].Problem)
 }
 

@@ -26,29 +26,30 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		held    string            // fields that the records have, in any form
 		derived map[string]string // the others
 	}{
-		{reflect.TypeFor[state](), "index revision compactRevision State tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools upload apiTokens lineage readyTimes indexes stale quotas childQuotas lastReads", map[string]string{
+		{reflect.TypeFor[state](), "State index revision seed nextID nextToken lineage keys leases queues indexes limits snapshots apiTokens sessions pools", map[string]string{
+			"totals": "sums over what the records hold", "document": "scratch space",
+		}},
+		{reflect.TypeFor[keyRoom](), "tree history compactRevision", map[string]string{
 			"sweptTo":          "compactRevision, between entries",
 			"table":            "the chains of tree, by hash",
 			"tombstones":       "keys whose head is a tombstone",
-			"totals":           "sums over what the records hold",
-			"evictables":       "the keys that are marked",
 			"frozenTree":       "a copy of tree",
 			"frozenTombstones": "a copy of tombstones",
-			"frozenIndexes":    "a copy of indexes",
-			"queues":           "the keys under queues/",
-			"retaining":        "as queues",
-			"document":         "scratch space",
-			"oldDocument":      "scratch space",
-			"grownChildren":    "scratch space",
-			"jobKey":           "scratch space",
-			"dates":            "the deadlines of dated leases",
-			"datedKeys":        "their keys",
-			"real":             "the leases with a real-time deadline, and their keys",
 			"retired":          "of Views, no state",
 			"pins":             "open Views, no state",
-			"watches":          "who watches, no state",
 		}},
+		{reflect.TypeFor[leaseRoom](), "byID locks waiters", map[string]string{
+			"dates":        "the deadlines of dated leases",
+			"datedKeys":    "their keys",
+			"real":         "the leases with a real-time deadline, and their keys",
+			"leaseScratch": "zero between entries",
+		}},
+		{reflect.TypeFor[queueRoom](), "readyTimes", map[string]string{
+			"byName": "the keys under queues/", "retaining": "as byName", "jobKey": "scratch space", "queueScratch": "zero between entries",
+		}},
+		{reflect.TypeFor[indexRoom](), "all stale", map[string]string{"frozen": "a copy of all", "oldDocument": "scratch space", "indexScratch": "zero between entries"}},
+		{reflect.TypeFor[limitRoom](), "quotas childQuotas lastReads", map[string]string{"evictables": "the keys that are marked", "limitScratch": "zero between entries"}},
+		{reflect.TypeFor[snapshotRoom](), "upload", nil},
 		{reflect.TypeFor[history](), "runs deletes", map[string]string{
 			"changes":  "versions after the compact revision, by revision and sub",
 			"done":     "0: nothing waits to be cut",

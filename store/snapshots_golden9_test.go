@@ -21,7 +21,7 @@ func fullLevel9(t testing.TB) *Store {
 		opCommand(enqueueOp("q", "job", 0)), opCommand(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})),
 	} {
 		if c == waiting { // simulates an index on many keys, whose build starts only after the stale documents are removed
-			s.state.indexes = append(s.state.indexes, newIndex(c.GetIndexCreate()))
+			s.state.indexes.all = append(s.state.indexes.all, newIndex(c.GetIndexCreate()))
 		}
 		fine(t, s, 1000, c)
 	}

@@ -119,7 +119,7 @@ func (k *keyOrder) finishKey() error {
 		k.last = nil
 		return nil
 	}
-	if _, ok := k.in.rest.stale.Get(k.chain.Key()); ok {
+	if k.in.rest.indexes.isStale(k.chain.Key()) {
 		return corruptf("a key of revision %d is also a stale document", k.last.Mod)
 	}
 	bytes := itemBytes(k.chain.Key(), k.last)

@@ -109,7 +109,7 @@ func withJobOnEndedLeases(t *testing.T, level uint64, other jobPart, end *trivet
 
 // changedTwice returns a key with two retained versions of one revision after the given one, or "".
 func changedTwice(s *Store, revision uint64) string {
-	changes := &s.state.history.changes
+	changes := &s.state.keys.history.changes
 	for i := changes.n - 1; i >= 0 && changes.at(i).v.Mod > revision; i-- {
 		if c := changes.at(i); c.v.Prev() != nil && c.v.Prev().Mod == c.v.Mod {
 			return c.chain.Key()

@@ -67,7 +67,7 @@ func invalidClusterID(id string) bool {
 // IDs and fencing tokens to at least n.
 func (st *state) jumpTo(n uint64) {
 	st.revision = max(st.revision+1, n)
-	st.compactRevision = st.revision
+	st.keys.compactAll(st.revision)
 	st.nextID = max(st.nextID, n)
 	st.nextToken = max(st.nextToken, n)
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -34,7 +33,7 @@ type LoadOptions struct {
 }
 
 // SetLoadOptions must be called before the Store is used.
-func (s *Store) SetLoadOptions(o LoadOptions) { s.load = o }
+func (s *Store) SetLoadOptions(o LoadOptions) { s.snapshots.load = o }
 
 func (o *LoadOptions) isLarge(bytes uint64) bool { return o.LargeBytes != 0 && bytes > o.LargeBytes }
 
@@ -43,7 +42,7 @@ func (o *LoadOptions) spools(fileBytes uint64) bool {
 }
 
 func (st *state) retainedBytes() uint64 {
-	return st.heapBytes() + st.history.obsolete
+	return st.heapBytes() + st.keys.obsoleteBytes()
 }
 
 // Loading reports whether the state was dropped and the next one is not loaded yet. It does not lock.
@@ -87,6 +86,14 @@ func (l *stateLock) RLock() {
 // rLockNow locks for reading without waiting for a load to finish. The state may then be only a remnant.
 func (l *stateLock) rLockNow() { l.RWMutex.RLock() }
 
+// droppedStats returns the Stats of the old state while the Store is Loading, and otherwise nil.
+func (l *stateLock) droppedStats() *Stats {
+	if g := l.gap.Load(); g != nil {
+		return &g.stats
+	}
+	return nil
+}
+
 func (l *stateLock) endGap() {
 	if g := l.gap.Swap(nil); g != nil {
 		close(g.ended)
@@ -107,8 +114,7 @@ func (st *state) remnant() *state {
 // drop replaces the state by its remnant, and returns the pins of its Views. The caller must hold s.mu.
 // The next call of replace ends the gap.
 func (s *Store) drop(remnant *state, stats Stats) *pins {
-	old := s.state.pins
-	old.dropped.Store(true)
+	old := s.state.keys.dropViews()
 	s.state = remnant
 	s.watches.DropFrames()
 	s.mu.gap.CompareAndSwap(nil, &gap{stats, make(chan struct{})})
@@ -118,8 +124,8 @@ func (s *Store) drop(remnant *state, stats Stats) *pins {
 // reclaim frees the memory of a dropped state. The caller must not hold s.mu.
 func (s *Store) reclaim(old *pins) {
 	s.readers.evict(s.state, true)
-	if s.load.Dropped != nil {
-		s.load.Dropped(old.views)
+	if s.snapshots.load.Dropped != nil {
+		s.snapshots.load.Dropped(old.views)
 	}
 }
 
@@ -127,7 +133,7 @@ func (s *Store) reclaim(old *pins) {
 // same snapshot in a reader from reopen, and then drops the state before it reads r. After an error, the
 // state is unchanged unless the Store is Loading.
 func (s *Store) Install(r io.Reader, reopen func() (io.ReadCloser, error)) error {
-	if s.load.isLarge(s.state.retainedBytes()) {
+	if s.snapshots.load.isLarge(s.state.retainedBytes()) {
 		file, err := reopen()
 		if err != nil {
 			return err
@@ -146,18 +152,22 @@ func (s *Store) Install(r io.Reader, reopen func() (io.ReadCloser, error)) error
 	return s.Restore(r)
 }
 
-// ErrDropped ends the writing of a snapshot whose View would keep a dropped state in memory.
-var ErrDropped = errors.New("the state is being replaced")
-
-// untilDropped is a writer for a View's snapshot that fails with ErrDropped once the View's state is dropped.
-type untilDropped struct {
-	w    io.Writer
-	pins *pins
-}
-
-func (u untilDropped) Write(b []byte) (int, error) {
-	if u.pins.dropped.Load() {
-		return 0, ErrDropped
+// Restore replaces the state with the snapshot in r, which must have no trailing data. On failure
+// the state is unchanged, and the error is ErrSnapshotCorrupt, ErrSnapshotVersion or a read error.
+// Concurrent reads see either state, and open Views keep theirs. Both states are in memory during
+// the call.
+func (s *Store) Restore(r io.Reader) error {
+	st, err := readState(r, s.level, &s.snapshots.load)
+	if err != nil {
+		return err
 	}
-	return u.w.Write(b)
+	defer s.watches.Wake()
+	s.mu.Lock()
+	s.replace(st)
+	s.mu.Unlock()
+	s.awaiting.wakeAll()
+	s.wakeWorkers(nil, true)
+	s.readers.evict(st, true)
+	s.tendSpool()
+	return nil
 }

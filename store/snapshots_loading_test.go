@@ -355,7 +355,7 @@ func TestSnapshotVerificationAndLoadingAgree(t *testing.T) {
 	stale, _ := taggedStore(t, 6, 2)
 	stale.eagerWork = 0
 	do(t, stale, deleteRangeOp(documentKey(0), documentKey(3)), ttlPut("ttl", "", 1000))
-	require.NotZero(t, stale.state.stale.Len())
+	require.NotZero(t, stale.state.indexes.stale.Len())
 	sources := []*Store{fullStore(t), stale}
 	for _, name := range []string{"snapshot6data", "snapshot7emptylease", "snapshot7sharedid", "snapshot7", "snapshot8"} {
 		s := New()

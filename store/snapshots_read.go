@@ -123,11 +123,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 		if last == nil {
 			return
 		}
-		st.tree.AddLast(last)
-		st.table.Expect(last)
-		if !last.Newest().Live() {
-			st.tombstones.AddLast(last.Key())
-		} else if last.Newest().Evictable() {
+		if st.keys.load(last); last.Newest().Evictable() {
 			st.loadEvictable(last, in.lastRead)
 		}
 	}
@@ -142,22 +138,21 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 		c.Head.Store(v)
 	})
 	if err != nil {
-		st.upload.releaseSpool()
+		st.snapshots.upload.releaseSpool()
 		return nil, in.explain(err)
 	}
 	finishKey()
-	st.table.Fill(st.tree)
-	st.history.fill(st.tree, in.order)
+	st.keys.finishLoad()
+	st.keys.loadHistory(in.header, in.order, in.runs)
 	runtime.KeepAlive(older)
-	st.history.runs, st.history.deletes = in.runs, compactDeletesOf(in.header)
 	st.totals.keys, st.totals.bytes, st.totals.sum = in.totals.keys, in.totals.bytes, in.totals.sum
 	st.totals.padding = in.totals.padding
 	st.index, st.revision = in.header.Index, in.header.Revision
-	st.compactRevision, st.Settings = in.header.CompactRevision, in.settings
+	st.Settings = in.settings
 	in.loadIndexes(st)
 	st.loadQueues()
-	st.recountShared()
-	st.loadDatedKeys()
+	st.limits.recountShared()
+	st.leases.loadDatedKeys()
 	return st, nil
 }
 
@@ -370,7 +365,7 @@ func (in *snapshotReader) readHeader() error {
 	in.pools = in.rest.pools.Loader(&in.nonKeyReader)
 	in.sessions = in.rest.sessions.Loader(sessions.Keep{SessionResults: in.keep == keepAll, KeyedResults: in.keep != keepLeases})
 	in.rest.lineage = &Lineage{h.Cluster, h.Ancestors}
-	in.rest.readyTimes = readyTimes{h.ReadyRevisions, h.ReadyUnixMs}
+	in.rest.queues.loadHeader(h)
 	return nil
 }
 

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"slices"
-
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/btrees"
 	"trivet/store/internal/levels"
@@ -153,10 +151,10 @@ func (in *nonKeyReader) addSession(m *trivetpb.SnapshotSession) string {
 }
 
 func (in *nonKeyReader) addUpload(m *trivetpb.SnapshotUpload) string {
-	u := in.rest.upload
+	u := in.rest.snapshots.upload
 	if u == nil {
 		u = &upload{id: m.GetUpload(), deadlineMS: m.GetDeadlineMs()}
-		in.rest.upload = u
+		in.rest.snapshots.upload = u
 	}
 	switch {
 	case m == nil || validate.HasUnknown(m):
@@ -179,46 +177,11 @@ func (in *nonKeyReader) addUpload(m *trivetpb.SnapshotUpload) string {
 
 // finishNonKeyRecords checks the invariants that need the whole file.
 func (in *nonKeyReader) finishNonKeyRecords() error {
-	badOwnerPool := in.pools.Finish()
-	var locks, instances int
-	var empty uint64
-	btrees.Of(in.rest.leases.Map).Scan(func(id uint64, l lease) bool {
-		if l.lock != "" {
-			locks++
-		}
-		if l.instance != 0 {
-			instances++
-		} else if l.pool != "" {
-			instances = -in.rest.leases.Len() // a pool lease without an instance: force the check below to fail
-		}
-		if l.own && l.run.keys.Len() == 0 {
-			empty = id
-		}
-		return true
-	})
-	for id, ttl := range in.ttls.all {
-		if ttl.keys == 0 {
-			empty = id
-		}
-	}
-	switch {
-	case locks != in.locks:
-		return corruptf("%d leases are of locks, and there are %d locks", locks, in.locks)
-	case instances != in.rest.pools.Instances():
-		return corruptf("leases are of instances that are not there")
-	case badOwnerPool != "":
-		return corruptf("a partition of the pool %q is owned by no instance of it", badOwnerPool)
-	case empty != 0 && in.refusesLeftover(levels.Leftovers):
-		return corruptf("lease %d is of a single put, and has no key", empty)
+	if err := in.verifyLeases(in.pools.Finish()); err != nil {
+		return err
 	}
 	if err := in.verifyIndexes(); err != nil {
 		return err
 	}
-	for i, q := range in.foundQuotas {
-		in.rest.quotas[i].EvictableBytes = q.EvictableBytes // not stored
-	}
-	if !slices.Equal(in.foundQuotas, in.rest.quotas) {
-		return corruptf("the usage of a prefix does not match its keys")
-	}
-	return in.verifyChildQuotas()
+	return in.verifyQuotas()
 }

@@ -30,11 +30,11 @@ type prepared struct {
 // prepare decodes or verifies the upload if the entry has a RestoreCommit for it. It does not change the state,
 // in case that command is rejected or is a duplicate.
 func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
-	st, u := s.state, s.state.upload
+	st, u := s.state, s.state.snapshots.upload
 	if u == nil {
 		return nil
 	}
-	s.statsBefore = st.stats()
+	s.snapshots.statsBefore = st.stats()
 	for _, c := range entry.Commands {
 		if r := c.GetRestoreCommit(); r != nil && r.Upload == u.id && r.Size == u.size {
 			return s.prepareUpload(st, u, max(st.ClockMS, entry.ClockMs))
@@ -45,7 +45,7 @@ func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
 
 func (s *Store) prepareUpload(st *state, u *upload, clockMS uint64) *prepared {
 	p := &prepared{of: u, level: st.Settings.Level, quota: st.Settings.RestoreQuota(), size: u.size}
-	if p.level >= levels.Restore && s.staged == u && s.load.isLarge(st.retainedBytes()) {
+	if p.level >= levels.Restore && s.snapshots.staged == u && s.snapshots.load.isLarge(st.retainedBytes()) {
 		p.err = verifyBackup(u.file(), p.level)
 	} else {
 		p.state, p.err = readBackup(u.file(), clockMS, p.level, p.quota)
@@ -56,7 +56,7 @@ func (s *Store) prepareUpload(st *state, u *upload, clockMS uint64) *prepared {
 // dropState drops the state in the middle of an entry.
 func (a *applier) dropState() *pins {
 	a.replace(a.remnant())
-	return a.store.drop(a.state, a.store.statsBefore)
+	return a.store.drop(a.state, a.store.snapshots.statsBefore)
 }
 
 // loadVerified drops the current state, and then builds a new one from the verified file. It releases the
@@ -93,11 +93,11 @@ func (a *applier) failEntry(err error) *trivetpb.Problem {
 //   - If the command carries the Unix time, a file from another history also makes the revision and the fencing
 //     tokens jump (snapshots_lineage.go).
 func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *trivetpb.Problem {
-	u := a.upload
+	u := a.snapshots.upload
 	if u == nil || u.id != c.Upload {
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "there is no upload %d, or it was given up", c.Upload)
 	}
-	a.upload = nil
+	a.snapshots.upload = nil
 	if u.size != c.Size {
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "%d bytes of the file are staged, and it has %d", u.size, c.Size)
 	}
@@ -164,10 +164,12 @@ func (s *Store) IsOwnPast(h *trivetpb.SnapshotHeader) bool {
 }
 
 // replace swaps the state in the middle of an entry. The changes of the entry's earlier commands are discarded
-// with the old state.
+// with the old state, but the rooms keep what they have left for the end of the entry.
 func (a *applier) replace(st *state) {
+	st.leases.leaseScratch, st.queues.queueScratch = a.leases.leaseScratch, a.queues.queueScratch
+	st.indexes.indexScratch, st.limits.limitScratch = a.indexes.indexScratch, a.limits.limitScratch
 	a.state = st
 	a.replaced = true
-	a.indexChanges, a.removedStale = nil, nil
+	a.indexes.forgetChanges()
 	a.first, a.mark, a.before = 0, 0, st.totals
 }

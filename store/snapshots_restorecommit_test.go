@@ -73,7 +73,7 @@ func TestRestoreCommitReplacesTheStateWithTheUploadedBackup(t *testing.T) {
 			require.Equal(t, map[string]string{"present": "more"}, contents(oldView), "an open View keeps its state")
 
 			require.Zero(t, st.Locks+st.Waiters+st.Sessions)
-			require.Nil(t, s.state.upload)
+			require.Nil(t, s.state.snapshots.upload)
 			info, ok := s.Lease(lease)
 			require.True(t, ok)
 			require.Equal(t, LeaseInfo{ID: lease, TTLMS: 9000, RemainingMS: 9000, Keys: 1}, info, "all of its time")
@@ -160,7 +160,7 @@ func TestFailedRestoreChangesNothing(t *testing.T) {
 			r := at(t, s, 0, c.commit)
 			require.Equal(t, c.code, r.Problem.GetCode(), "%v", r)
 			require.Contains(t, r.Problem.Detail, c.detail)
-			require.Equal(t, c.staged, s.state.upload != nil)
+			require.Equal(t, c.staged, s.state.snapshots.upload != nil)
 			if !c.staged {
 				after := s.Stats()
 				empty.Index = after.Index
@@ -208,20 +208,20 @@ func TestRestoreChunkValidation(t *testing.T) {
 		r := at(t, s, c.clock, c.c)
 		require.Equal(t, c.code, r.Problem.GetCode(), "%s: %v", c.name, r)
 		staged := ""
-		if u := s.state.upload; u != nil {
+		if u := s.state.snapshots.upload; u != nil {
 			var b bytes.Buffer
 			_, _ = b.ReadFrom(u.file())
 			staged = b.String()
 		}
 		require.Equal(t, c.staged, staged, c.name)
 		require.Equal(t, before.Revision, s.Revision())
-		if again := restored(t, s); again.state.upload != nil {
-			require.Equal(t, s.state.upload.hash(), again.state.upload.hash())
+		if again := restored(t, s); again.state.snapshots.upload != nil {
+			require.Equal(t, s.state.snapshots.upload.hash(), again.state.snapshots.upload.hash())
 		}
 	}
 	// The limit for the whole file.
 	u := &upload{id: 1, size: maxUploadBytes - 1, deadlineMS: ledger.Never}
-	s.state.upload = u
+	s.state.snapshots.upload = u
 	r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, maxUploadBytes-1, []byte("xy"))}})[0]
 	require.Equal(t, trivetpb.Code_TOO_LARGE, r.Problem.GetCode())
 	require.EqualValues(t, uint64(maxUploadBytes), r.Problem.Limit)

@@ -68,27 +68,27 @@ func (u *upload) spill(o *LoadOptions, level uint64) {
 // tendSpool is called after each successful Apply, and after the state is dropped or replaced. It releases the
 // spool of an upload that has ended, and spills the current upload. The caller must not hold s.mu.
 func (s *Store) tendSpool() {
-	u := s.state.upload
-	if s.staged != u {
-		s.staged.releaseSpool()
-		s.staged = u
-		s.spooledBytes.Store(0)
+	u := s.state.snapshots.upload
+	if s.snapshots.staged != u {
+		s.snapshots.staged.releaseSpool()
+		s.snapshots.staged = u
+		s.snapshots.spooledBytes.Store(0)
 	}
 	if u == nil {
 		return
 	}
 	spilled := *u
-	spilled.spill(&s.load, s.state.Settings.Level)
+	spilled.spill(&s.snapshots.load, s.state.Settings.Level)
 	s.mu.Lock()
 	*u = spilled
 	s.mu.Unlock()
 	if n := len(u.spooled); n > 0 {
-		s.spooledBytes.Store(u.spooled[n-1].offset + u.spooled[n-1].size)
+		s.snapshots.spooledBytes.Store(u.spooled[n-1].offset + u.spooled[n-1].size)
 	}
 }
 
 // SpooledBytes returns how much of a staged file is in a SpoolFile. It does not lock.
-func (s *Store) SpooledBytes() uint64 { return s.spooledBytes.Load() }
+func (s *Store) SpooledBytes() uint64 { return s.snapshots.spooledBytes.Load() }
 
 // chunkCount counts the chunks in the spool and in memory.
 func (u *upload) chunkCount() int { return len(u.spooled) + len(u.chunks) }

@@ -88,7 +88,7 @@ func (u *upload) file() io.Reader { return &uploadReader{of: u} }
 // restoreChunk stages a chunk of a snapshot file. It is idempotent, so a chunk with an unknown outcome can be
 // resent.
 func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
-	u := a.upload
+	u := a.snapshots.upload
 	if u != nil && u.id == c.Upload {
 		switch has, err := u.has(c.Offset, c.Data); {
 		case err != nil:
@@ -103,7 +103,7 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 			return trivetpb.Problemf(trivetpb.Code_OVERLOADED, "another upload is under way, with %d bytes so far", u.size)
 		}
 		u = &upload{id: c.Upload}
-		a.upload = u
+		a.snapshots.upload = u
 	}
 	switch {
 	case u == nil || u.id != c.Upload:
@@ -130,16 +130,16 @@ func (st *state) mayStage(bytes uint64) bool {
 func (s *Store) UploadBytes() uint64 {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	if u := s.state.upload; u != nil {
+	if u := s.state.snapshots.upload; u != nil {
 		return u.size
 	}
 	return 0
 }
 
 // restoreAbort discards an upload. It succeeds even if the upload is already gone.
-func (a *applier) restoreAbort(c *trivetpb.RestoreAbort) {
-	if a.upload != nil && a.upload.id == c.Upload {
-		a.upload = nil
+func (room *snapshotRoom) restoreAbort(c *trivetpb.RestoreAbort) {
+	if room.upload != nil && room.upload.id == c.Upload {
+		room.upload = nil
 	}
 }
 

@@ -53,13 +53,13 @@ func (s *Store) verifyChanged(r io.Reader) error {
 	defer in.close()
 	in.asState = true
 	var known verifiedPieces
-	if last := s.verified.Load(); last != nil {
+	if last := s.snapshots.verified.Load(); last != nil {
 		known = *last
 	}
 	pieces := in.skipPieces(known)
 	if err := in.readAll(pieces.visit); err != nil {
 		return in.explain(err)
 	}
-	s.verified.Store(new(pieces.found))
+	s.snapshots.verified.Store(new(pieces.found))
 	return nil
 }

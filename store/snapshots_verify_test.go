@@ -108,7 +108,7 @@ func BenchmarkVerifiedSnapshot(b *testing.B) {
 					var cpu, allocated [2]float64
 					for b.Loop() {
 						if changed == "all" {
-							s.verified.Store(nil)
+							s.snapshots.verified.Store(nil)
 						}
 						for i, run := range []func() error{func() error { return write(io.Discard) }, func() error { return s.WriteVerified(io.Discard, write) }} {
 							start, _ := cputime.Used()

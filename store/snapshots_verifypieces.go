@@ -9,9 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"trivet/store/internal/cast"
 	"trivet/store/internal/keyindex"
-	"trivet/store/internal/statehash"
 )
 
 // A snapshot copies unchanged pieces from the previous file (snapshots_pieces.go), and decoding those again would
@@ -161,7 +159,7 @@ func (p *pieceVerifier) beforeRecord(keys *keyOrder) error {
 // the frame, which detects any error.
 func (p *pieceVerifier) skip(keys *keyOrder) bool {
 	in, piece := p.in, p.known[p.id]
-	if piece == nil || piece.newestMod > in.header.CompactRevision || in.rest.stale.Len() > 0 ||
+	if piece == nil || piece.newestMod > in.header.CompactRevision || in.rest.indexes.hasStale() ||
 		keys.chain != nil && piece.first <= keys.chain.Key() || in.enter(sectionVersions) != nil {
 		return false
 	}
@@ -217,16 +215,5 @@ func (in *snapshotReader) eachTotal(change func(uint64) uint64) {
 // pieceContext hashes the inputs other than the versions that determine the totals: the level, the indexes and
 // the quotas.
 func (in *snapshotReader) pieceContext() uint64 {
-	context := statehash.Mix(0, in.settings.Level, uint64(len(in.rest.indexes)))
-	for _, x := range in.rest.indexes {
-		spec, _ := x.spec.MarshalVT() // cannot fail, because the spec was decoded from the file
-		context = statehash.Mix(0, context, xxhash.Sum64(spec), uint64(x.state), statehash.OfText(x.cursor))
-	}
-	for _, q := range in.foundQuotas {
-		context = statehash.Mix(0, context, statehash.OfText(q.Prefix), cast.Bit(q.Indexes), statehash.OfText(q.uncounted))
-	}
-	for _, q := range in.rest.childQuotas {
-		context = statehash.Mix(statehash.ChildQuota, context, statehash.OfText(q.Prefix), cast.Bit(q.Indexes), statehash.OfText(q.uncounted))
-	}
-	return context
+	return in.mixQuotas(in.mixIndexes(in.settings.Level))
 }

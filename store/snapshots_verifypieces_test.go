@@ -54,7 +54,7 @@ func TestSnapshotVerificationSkipsAlreadyVerifiedPiecesUnderRandomCommands(t *te
 		}
 		apply(t, s, &trivetpb.Entry{ClockMs: uint64(100 * round), Commands: []*trivetpb.Command{command}})
 
-		v, known := view(t, s, 0), s.verified.Load()
+		v, known := view(t, s, 0), s.snapshots.verified.Load()
 		var next bytes.Buffer
 		require.NoError(t, s.WriteVerified(&next, func(w io.Writer) (err error) {
 			layout, err = v.writePieces(w, layout, bytes.NewReader(file), 500)
@@ -62,7 +62,7 @@ func TestSnapshotVerificationSkipsAlreadyVerifiedPiecesUnderRandomCommands(t *te
 		}), "round %d", round)
 		v.Close()
 		file = next.Bytes()
-		for id, piece := range *s.verified.Load() {
+		for id, piece := range *s.snapshots.verified.Load() {
 			if pieces++; known != nil && (*known)[id] == piece {
 				skipped++
 			}
@@ -120,7 +120,7 @@ func TestIncrementalSnapshotVerificationHidesNoError(t *testing.T) {
 			return append(slices.AppendSeq(frames{records[:4:4]}, slices.Chunk(records[4:204], 20)), records[204:])
 		}
 		require.NoError(t, s.verifyOwn(bytes.NewReader(framedFile(t, enc, split()))))
-		require.Len(t, *s.verified.Load(), 9, "all but the frame with the lease")
+		require.Len(t, *s.snapshots.verified.Load(), 9, "all but the frame with the lease")
 
 		file := framedFile(t, enc, alter(split()))
 		want, got := New().Restore(bytes.NewReader(file)), s.verifyOwn(bytes.NewReader(file))

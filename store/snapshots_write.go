@@ -93,7 +93,7 @@ func (v *View) writeFile(w io.Writer, records func(enc *zstd.Encoder, file io.Wr
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	sum := xxhash.New()
-	file := io.MultiWriter(untilDropped{w, v.state.pins}, sum)
+	file := io.MultiWriter(v.abortOnDrop(w), sum)
 	prelude := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), formatOf(v.stats.Settings.Level))
 	if _, err := file.Write(prelude); err != nil {
 		return fmt.Errorf("store: write snapshot: %w", err)

@@ -2,98 +2,46 @@ package store
 
 import (
 	"trivet/internal/jsondoc"
-	"trivet/store/internal/btrees"
-	"trivet/store/internal/datetree"
-	"trivet/store/internal/keyindex"
 	"trivet/store/internal/ledger"
 	"trivet/store/internal/pools"
 	"trivet/store/internal/sessions"
 	"trivet/store/internal/tokens"
-	"trivet/store/internal/watch"
 )
 
 // state is everything that Restore replaces. Each field is in a snapshot or derived from one, which
-// TestSnapshotHoldsEveryField enforces.
+// TestSnapshotHoldsEveryField enforces. Every room may use the fields that are not rooms themselves.
 type state struct {
 	ledger.State
-
-	index           uint64
-	revision        uint64
-	compactRevision uint64
-	// sweptTo is the compact revision at the start of the current entry. Keys deleted up to it may be gone from
-	// the tree.
-	sweptTo uint64
-
-	// tree and table hold the same chains. They change only when a chain is added or removed; other writes
-	// replace a chain's head.
-	tree  keyindex.Tree
-	table keyindex.Table
-	// tombstones holds the keys whose newest version is a tombstone, for counting by rank.
-	tombstones btrees.KeySet
-	totals     totals
-	history    history
-
+	index    uint64
+	revision uint64
 	// seed and nextID determine the next ID. nextToken is the last fencing token issued.
 	seed, nextID, nextToken uint64
 	// lineage is never nil. It is replaced, not modified.
 	lineage *Lineage
+	totals  totals
+	// document is the writer's scratch space for parsing a value.
+	document jsondoc.Document
 
-	leases    btrees.COW[uint64, lease]
-	locks     btrees.COW[string, lock]
-	waiters   btrees.COW[uint64, waiter] // by token
+	keys      keyRoom
+	leases    leaseRoom
+	queues    queueRoom
+	indexes   indexRoom
+	limits    limitRoom
+	snapshots snapshotRoom
+
+	apiTokens tokens.Table
 	sessions  sessions.Table
 	pools     pools.Table
-	apiTokens tokens.Table
-	// upload is the snapshot file being staged for a restore, or nil.
-	upload *upload
-	// dates has the deadlines of dated leases, and datedKeys those of the keys that expire with them.
-	dates     ledger.DeadlineHeap
-	datedKeys datetree.Tree
-	real      realTTLs
-
-	// indexes is sorted by name. queues is derived from the keys.
-	indexes []*index
-	queues  btrees.Map[string, *queue]
-	// retaining names the queues with dead letters that have not been rewritten for the queue's current
-	// retention.
-	retaining btrees.KeySet
-	// stale has the deleted documents that are still in the indexes.
-	stale btrees.COW[string, staleDocument]
-	// readyTimes affects only statistics, so it is not in the state hash.
-	readyTimes readyTimes
-
-	quotas      prefixQuotas
-	childQuotas childQuotas
-	// grownChildren is scratch space of the current command.
-	grownChildren []grownChild
-	evictables    evictables
-	// lastReads has the revision at which each evictable key was last reported as read, if that is after its last
-	// write.
-	lastReads btrees.COW[string, uint64]
-
-	// The documents and jobKey are the writer's scratch space.
-	document, oldDocument jsondoc.Document
-	jobKey                []byte
-
-	// frozenTree and frozenTombstones are the copies that all Views share until the next change (thaw). They
-	// are zero until a View needs them.
-	frozenTree       keyindex.Tree
-	frozenTombstones *btrees.KeySet
-	frozenIndexes    []*index
-	// pins tracks the history that open Views of this state still need.
-	pins    *pins
-	retired *retired
-	// watches is the Store's hub, to which each entry publishes its changes.
-	watches *watch.Hub
 }
 
-// totals are running sums over the state, updated with every change.
+// totals are running sums over the state, updated with every change. The rooms share them, because the quota reads
+// them all, and an undo restores them all at once.
 type totals struct {
 	keys, bytes uint64
 	// padding is the sum of paddingOf.
 	padding uint64
-	// sum adds up the hashes of live items and their last reads, and rest those of leases, locks, sessions, cached
-	// results and other objects.
+	// sum adds up the hashes of live items and their last reads, and rest those of leases, locks, waiters and
+	// stale documents.
 	sum, rest uint64
 	// indexBytes is the size of all index entries, and ttls the number of per-key leases.
 	indexBytes uint64
@@ -107,20 +55,55 @@ type totals struct {
 
 func newState() *state {
 	st := &state{
-		revision:        1,
-		compactRevision: 1,
-		tree:            keyindex.NewTree(),
-		Settings:        Settings{HistoryMS: defaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions},
-		pins:            new(pins),
-		retired:         new(retired),
-		lineage:         new(Lineage),
-		leases:          btrees.NewCOW[uint64, lease](),
-		locks:           btrees.NewCOW[string, lock](),
-		waiters:         btrees.NewCOW[uint64, waiter](),
-		stale:           btrees.NewCOW[string, staleDocument](),
-		lastReads:       btrees.NewCOW[string, uint64](),
+		Settings: Settings{HistoryMS: defaultHistoryMS, HistoryRevisions: DefaultHistoryRevisions},
+		revision: 1,
+		lineage:  new(Lineage),
+		keys:     newKeyRoom(),
+		leases:   newLeaseRoom(),
+		indexes:  newIndexRoom(),
+		limits:   newLimitRoom(),
 	}
-	st.apiTokens, st.sessions = tokens.New(&st.State), sessions.New(&st.State, st)
-	st.pools = pools.New(&st.State, st)
+	st.apiTokens, st.sessions, st.pools = tokens.New(&st.State), sessions.New(&st.State, st), pools.New(&st.State, &st.leases)
 	return st
+}
+
+// frozen reports whether all copies that Views share exist.
+func (st *state) frozen() bool {
+	return st.keys.isFrozen() && st.leases.isFrozen() && st.indexes.isFrozen() && st.limits.isFrozen() &&
+		st.apiTokens.IsFrozen() && st.sessions.IsFrozen() && st.pools.IsFrozen()
+}
+
+// freeze makes the shared copies that are missing. It requires the write lock.
+func (st *state) freeze() {
+	st.keys.freeze()
+	st.leases.freeze()
+	st.indexes.freeze()
+	st.limits.freeze()
+	st.apiTokens.Freeze()
+	st.sessions.Freeze()
+	st.pools.Freeze()
+}
+
+func (st *state) stats() Stats {
+	stats := st.statsWithoutHash()
+	stats.Hash = stateHash(st.totals.sum, st.restHash(), stats)
+	return stats
+}
+
+func (st *state) statsWithoutHash() Stats {
+	stats := Stats{
+		Index:     st.index,
+		Revision:  st.revision,
+		ClockMS:   st.ClockMS,
+		Keys:      st.totals.keys,
+		Sessions:  uint64(st.sessions.Len()),
+		Pools:     uint64(st.pools.Len()),
+		Instances: uint64(st.pools.Instances()),
+		Settings:  st.Settings,
+	}
+	stats.Answers, stats.AnswerBytes = st.sessions.Results()
+	st.keys.addStats(&stats)
+	st.leases.addStats(&stats)
+	st.addUsage(&stats)
+	return stats
 }

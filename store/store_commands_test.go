@@ -153,7 +153,7 @@ func restored(t testing.TB, s *Store) *Store {
 	requireSound(t, again, false)
 	next, ok := s.NextDeadline()
 	nextAgain, okAgain := again.NextDeadline()
-	if !s.state.canCut() { // which a snapshot does not contain
+	if !s.state.keys.canCut() { // which a snapshot does not contain
 		require.Equal(t, []any{next, ok}, []any{nextAgain, okAgain})
 	}
 	return again

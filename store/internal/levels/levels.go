@@ -1,5 +1,5 @@
-// Package levels names the feature level at which each behavior of the state machine begins. store/apply_level.go explains
-// feature levels, and how to add one.
+// Package levels names the feature level at which each behavior of the state machine begins. store/apply_level.go
+// explains feature levels, and how to add one.
 package levels
 
 import "trivet/internal/trivetpb"
@@ -105,7 +105,7 @@ const (
 	EncodedTwice = 10
 
 	// Handover is the first level at which a former owner's write does not use up its idempotency key
-	// (fencedOff), and at which no fingerprint covers an ownership guard.
+	// (FencedOff), and at which no fingerprint covers an ownership guard.
 	Handover = 11
 
 	// StrictBuilds makes the build of a strict or unique index fail at a document that was encoded twice, and
