@@ -23,7 +23,7 @@ import (
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
-const Level = 13
+const Level = 14
 
 // MinLevel is the highest feature level of the previous release. Peers must support it, and this version serves
 // requests only from it on. Every leader raises the state to it with its term-start entry. Only the state machine
@@ -50,8 +50,10 @@ func formatOf(level uint64) uint32 {
 		return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
 	case level < levels.RealTime:
 		return 9 // 9 added evictable keys
+	case level < levels.RealTimeTokens:
+		return 10 // 10 added the real-time deadlines of TTLs, the last reads of evictable keys, and child quotas
 	}
-	return 10 // 10 added the real-time deadlines of TTLs, the last reads of evictable keys, and child quotas
+	return 11 // 11 added the real-time deadlines of API tokens
 }
 
 // Level returns the state's feature level. It does not wait for an entry that is being applied.

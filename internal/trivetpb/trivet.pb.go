@@ -1317,7 +1317,10 @@ type PutOp struct {
 	// evictable lets the cluster delete the key to make room (level 12).
 	Evictable bool `protobuf:"varint,10,opt,name=evictable,proto3" json:"evictable,omitempty"`
 	// ttl_pauses asks for a TTL without a deadline in real time. It is in the log only from level 13.
-	TtlPauses     bool `protobuf:"varint,11,opt,name=ttl_pauses,json=ttlPauses,proto3" json:"ttl_pauses,omitempty"`
+	TtlPauses bool `protobuf:"varint,11,opt,name=ttl_pauses,json=ttlPauses,proto3" json:"ttl_pauses,omitempty"`
+	// ttl_ends_at_ms is the Unix time at which the current period of ttl_ms ends at the latest. A touch
+	// starts a whole new period.
+	TtlEndsAtMs   uint64 `protobuf:"varint,12,opt,name=ttl_ends_at_ms,json=ttlEndsAtMs,proto3" json:"ttl_ends_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1427,6 +1430,13 @@ func (x *PutOp) GetTtlPauses() bool {
 		return x.TtlPauses
 	}
 	return false
+}
+
+func (x *PutOp) GetTtlEndsAtMs() uint64 {
+	if x != nil {
+		return x.TtlEndsAtMs
+	}
+	return 0
 }
 
 // DeleteOp deletes one key, or all keys of a range.
@@ -6541,7 +6551,10 @@ type APIToken struct {
 	UsedBy []byte `protobuf:"bytes,10,opt,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
 	// certificate is the identity of the client certificates that authenticate as this token, such as
 	// "CN=web". Such a token has no secret, and its hash is derived from the identity. Level 7.
-	Certificate   string `protobuf:"bytes,11,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Certificate string `protobuf:"bytes,11,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// real_ms is the Unix time at which the token expires, unless deadline_ms passes first. It is 0
+	// if the token has no TTL, or got it below level 14.
+	RealMs        uint64 `protobuf:"varint,12,opt,name=real_ms,json=realMs,proto3" json:"real_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6651,6 +6664,13 @@ func (x *APIToken) GetCertificate() string {
 		return x.Certificate
 	}
 	return ""
+}
+
+func (x *APIToken) GetRealMs() uint64 {
+	if x != nil {
+		return x.RealMs
+	}
+	return 0
 }
 
 // AccessRule grants a permission on resources of a kind by prefix. The longest matching prefix
@@ -12868,7 +12888,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03job\x18\n" +
 	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
 	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
-	"\x02op\"\xcc\x02\n" +
+	"\x02op\"\xf1\x02\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -12884,7 +12904,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\tevictable\x18\n" +
 	" \x01(\bR\tevictable\x12\x1d\n" +
 	"\n" +
-	"ttl_pauses\x18\v \x01(\bR\tttlPauses\"\x98\x01\n" +
+	"ttl_pauses\x18\v \x01(\bR\tttlPauses\x12#\n" +
+	"\x0ettl_ends_at_ms\x18\f \x01(\x04R\vttlEndsAtMs\"\x98\x01\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x12\x12\n" +
@@ -13327,7 +13348,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x16\n" +
-	"\x06tokens\x18\x03 \x03(\x04R\x06tokens\"\xae\x02\n" +
+	"\x06tokens\x18\x03 \x03(\x04R\x06tokens\"\xc7\x02\n" +
 	"\bAPIToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
@@ -13342,7 +13363,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04join\x18\t \x01(\bR\x04join\x12\x17\n" +
 	"\aused_by\x18\n" +
 	" \x01(\fR\x06usedBy\x12 \n" +
-	"\vcertificate\x18\v \x01(\tR\vcertificate\"\x87\x02\n" +
+	"\vcertificate\x18\v \x01(\tR\vcertificate\x12\x17\n" +
+	"\areal_ms\x18\f \x01(\x04R\x06realMs\"\x87\x02\n" +
 	"\n" +
 	"AccessRule\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.trivet.v1.AccessRule.KindR\x04kind\x12\x16\n" +

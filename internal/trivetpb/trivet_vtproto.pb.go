@@ -502,6 +502,11 @@ func (m *PutOp) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TtlEndsAtMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TtlEndsAtMs))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.TtlPauses {
 		i--
 		if m.TtlPauses {
@@ -5764,6 +5769,11 @@ func (m *APIToken) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.RealMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RealMs))
+		i--
+		dAtA[i] = 0x60
 	}
 	if len(m.Certificate) > 0 {
 		i -= len(m.Certificate)
@@ -12001,6 +12011,9 @@ func (m *PutOp) SizeVT() (n int) {
 	if m.TtlPauses {
 		n += 2
 	}
+	if m.TtlEndsAtMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TtlEndsAtMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -14201,6 +14214,9 @@ func (m *APIToken) SizeVT() (n int) {
 	l = len(m.Certificate)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.RealMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.RealMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -17826,6 +17842,25 @@ func (m *PutOp) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.TtlPauses = bool(v != 0)
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TtlEndsAtMs", wireType)
+			}
+			m.TtlEndsAtMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TtlEndsAtMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -29940,6 +29975,25 @@ func (m *APIToken) unmarshalVT(dAtA []byte, depth int) error {
 			}
 			m.Certificate = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field RealMs", wireType)
+			}
+			m.RealMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.RealMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -136,6 +136,26 @@ const (
 	// ChildQuotas adds quotas for each child of a prefix (store/limits_childquota.go), and makes the problem of a full store
 	// name the command that shows the usage.
 	ChildQuotas = 13
+
+	// LRU evicts the least recently used key, and meets every limit from the innermost. It also takes the keys of a
+	// child with its own quota out of the shared part of the store.
+	LRU = 14
+
+	// ShortTTLs lets the TTL of a key, and the delay of a job, be shorter than a second.
+	ShortTTLs = 14
+
+	// CleanRefusals is the first level at which no failed command changes a key.
+	CleanRefusals = 14
+
+	// RealTimeTokens is the first level at which the TTL of an API token also ends in real time.
+	RealTimeTokens = 14
+
+	// WholeQuotas makes a new quota count index entries by default, and lets no prefix quota fail an index build.
+	WholeQuotas = 14
+
+	// Backlog keeps overdue keys from filling a quota, delaying a check that does not cover them, and pushing the
+	// history out.
+	Backlog = 14
 )
 
 // Unsupported rejects a feature of a higher level than the state's. The gate keeps such commands out
