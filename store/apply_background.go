@@ -80,6 +80,7 @@ func (a *applier) endDue(share uint64) {
 			return used[class] < share && (class.Urgent() || a.budget.work < EntryWork)
 		})
 		if !next.IsDue(a.ClockMS) {
+			a.commitExpiries()
 			return
 		}
 		before := a.budget.work

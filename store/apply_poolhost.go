@@ -31,7 +31,7 @@ func (a poolHost) NextToken() uint64 {
 func (a poolHost) RoomForPartitions(present, added int) *trivetpb.Problem {
 	// Unowned partitions have no keys yet. Check their space now, because writing those keys later cannot fail.
 	if quota := a.quota(a.totals); quota != 0 && a.unevictable()+uint64(present+added)*partitionBytes > quota {
-		return a.indexes.deferIfStale("", trivetpb.Problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", added, a.charged(a.totals), quota))
+		return a.deferIfOverdue("", a.indexes.deferIfStale("", trivetpb.Problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", added, a.charged(a.totals), quota)))
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		maybeDuplicate := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
 		full := quota != 0 && a.unevictable() > max(quota, before) || a.limits.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
-		if full && a.indexes.stale.Len() > 0 { // removing the stale documents may free enough space, so retry this key later
+		if full && (a.indexes.hasStale() || a.expiryMayFreeSpace()) { // removing stale or overdue documents may free enough space, so retry this key later
 			a.setEntries(x, c, held, indexed{})
 			done = false
 			return false

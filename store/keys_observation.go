@@ -3,7 +3,9 @@ package store
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"runtime"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -96,35 +98,90 @@ func (r *reading) scanEntries(x *index, prefixes []byte, bounds *trivetpb.EntryR
 // hasNextPage reports whether any key follows a page that had a next page. Which keys follow does not matter, so
 // changes beyond the page cause no conflict until they leave it as the last one.
 func (r *reading) hasNextPage(seen *trivetpb.Observation, x *index) (found bool) {
-	first := func(*keyindex.Chain, *keyindex.Version) bool { found = true; return false }
-	if x == nil {
-		r.scanLive(seen.NextKeys, first)
-	} else {
-		r.scanEntries(x, seen.Entries.Prefixes, seen.NextEntries, first)
-	}
+	r.scanNextPage(seen, x, func(*keyindex.Chain, *keyindex.Version) bool { found = true; return false })
 	return found
+}
+
+func (r *reading) scanNextPage(seen *trivetpb.Observation, x *index, visit func(*keyindex.Chain, *keyindex.Version) bool) {
+	if x == nil {
+		r.scanLive(seen.NextKeys, visit)
+	} else {
+		r.scanEntries(x, seen.Entries.Prefixes, seen.NextEntries, visit)
+	}
 }
 
 func hadNextPage(seen *trivetpb.Observation) bool {
 	return seen.GetNextKeys() != nil || seen.GetNextEntries() != nil
 }
 
+// indexOf returns the index that a check has observed, which is nil if it has observed a range of keys. ok is false
+// if that index is gone, so that the check fails.
+func (r *reading) indexOf(c *trivetpb.Compare) (x *index, ok bool) {
+	entries := c.Unchanged.Entries
+	if entries == nil {
+		return nil, true
+	}
+	i, ok := findIndex(r.indexes, entries.Index)
+	if !ok {
+		return nil, false
+	}
+	x = r.indexes[i]
+	// Permissions and overdue keys follow from the range, so it must cover all of the index's documents.
+	keys := PrefixRange(x.spec.Prefix)
+	return x, x.state == trivetpb.SnapshotIndex_READY && x.digest == entries.Definition &&
+		bytes.Equal(keys.Start, c.Range.Start) && bytes.Equal(keys.End, c.Range.End)
+}
+
+// checksIn yields the valid checks of a transaction, and of those in both of its branches.
+func checksIn(op *trivetpb.Op) iter.Seq[*trivetpb.Compare] {
+	return func(yield func(*trivetpb.Compare) bool) {
+		for _, c := range op.GetTxn().GetIf() {
+			if c.GetUnchanged() != nil && checkObservation(c) == nil && !yield(c) {
+				return
+			}
+		}
+		for _, inner := range slices.Concat(op.GetTxn().GetThen(), op.GetTxn().GetElse()) {
+			for c := range checksIn(inner) {
+				if !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// scanChecked visits the documents of the index entries that decide a check, and the keys after its page up to the
+// first that stays. visit says whether a key is about to be deleted, and whether to proceed. scanChecked reports whether
+// it has visited them all.
+func (r *reading) scanChecked(c *trivetpb.Compare, visit func(key string) (leaves, proceed bool)) bool {
+	x, ok := r.indexOf(c)
+	if !ok {
+		return true
+	}
+	seen, proceed := c.Unchanged, true
+	until := func(staying uint64) func(*keyindex.Chain, *keyindex.Version) bool {
+		return func(c *keyindex.Chain, _ *keyindex.Version) bool {
+			var leaves bool
+			leaves, proceed = visit(c.Key())
+			staying -= cast.Bit(!leaves)
+			return proceed && staying > 0
+		}
+	}
+	if x != nil {
+		r.scanEntries(x, seen.Entries.Prefixes, seen.Entries, until(seen.Count+1))
+	}
+	if proceed && hadNextPage(seen) {
+		r.scanNextPage(seen, x, until(1))
+	}
+	return proceed && r.budget.walk(0)
+}
+
 // unchanged evaluates a comparison with an observation. The result is invalid if the budget is exhausted.
 func (r *reading) unchanged(c *trivetpb.Compare) bool {
-	var x *index
 	seen := c.Unchanged
-	if seen.Entries != nil {
-		i, ok := findIndex(r.indexes, seen.Entries.Index)
-		if !ok {
-			return false
-		}
-		x = r.indexes[i]
-		// Permissions and overdue keys follow from the range, so it must cover all of the index's documents.
-		keys := PrefixRange(x.spec.Prefix)
-		if x.state != trivetpb.SnapshotIndex_READY || x.digest != seen.Entries.Definition ||
-			!bytes.Equal(keys.Start, c.Range.Start) || !bytes.Equal(keys.End, c.Range.End) {
-			return false
-		}
+	x, ok := r.indexOf(c)
+	if !ok {
+		return false
 	}
 	count, digest := r.observe(c.Range, x, seen.Entries, seen.Count)
 	return count == seen.Count && digest == seen.Digest && (!hadNextPage(seen) || r.hasNextPage(seen, x))

@@ -208,11 +208,17 @@ func onlyKey(op *trivetpb.RangeOp) (string, bool) {
 	return key, ok && key == cast.String(op.GetRange().GetStart()) && op.Revision == 0
 }
 
+// readingCommitted returns a reader of the current revision. The caller must hold the store's lock.
+func (st *state) readingCommitted(b *budget) reading {
+	return reading{
+		tree: st.keys.tree, table: &st.keys.table, tombstones: &st.keys.tombstones, indexes: st.indexes.all, lastReads: st.limits.lastReads.Map,
+		revision: st.revision, present: st.revision, oldest: st.keys.compactRevision, level: st.Settings.Level, budget: b,
+	}
+}
+
 // reading returns a reader of the current state, including the command's uncommitted changes.
 func (a *applier) reading() reading {
-	return reading{
-		tree: a.keys.tree, table: &a.keys.table, writer: a.state, tombstones: &a.keys.tombstones, indexes: a.indexes.all,
-		revision: a.revision + 1, present: a.revision, oldest: a.keys.compactRevision, budget: a.budget,
-		tracker: &a.store.tracker, lastReads: a.limits.lastReads.Map, level: a.Settings.Level,
-	}
+	r := a.readingCommitted(a.budget)
+	r.revision, r.writer, r.tracker = a.revision+1, a.state, &a.store.tracker
+	return r
 }

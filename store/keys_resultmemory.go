@@ -75,6 +75,6 @@ func (s *Store) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
 	if s.Loading() {
 		return maxResultItems
 	}
-	r := reading{tree: s.state.keys.tree, tombstones: &s.state.keys.tombstones, revision: s.state.revision, level: s.state.Settings.Level}
+	r := s.state.readingCommitted(nil)
 	return r.keysIn(keys, past)
 }

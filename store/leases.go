@@ -25,8 +25,11 @@ type leaseScratch struct {
 	granted, orphans []uint64
 	// renewals are the leases that the current command renews if it succeeds.
 	renewals []leaseRenewal
-	// conflicting lists the overdue keys that hold a unique index value that the current command needs.
+	// conflicting lists the overdue keys that hold a unique index value, or space in a quota, that the current
+	// command needs.
 	conflicting []string
+	// expiredBytes is the size of the expired items that wait for commitExpiries.
+	expiredBytes uint64
 	// writtenOverdue lists the keys that were already overdue when the entry wrote them. They expire after its
 	// last command, unless only a part of the entry is applied.
 	writtenOverdue []string

@@ -1,9 +1,6 @@
 package store
 
 import (
-	"cmp"
-	"slices"
-
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
 	"trivet/store/internal/datetree"
@@ -102,6 +99,7 @@ func (a *applier) expireDatedUntil(work uint64) {
 			a.expireLease(a.leases.real.keys.First().Lease)
 		}
 	}
+	a.commitExpiries()
 }
 
 // hasOverdue reports whether a deadline in Unix time is known to have passed.
@@ -127,134 +125,6 @@ func (room *leaseRoom) overdueLease(key string, now WallTime) uint64 {
 		return d.Lease
 	}
 	return 0
-}
-
-// expireOverdueKeysOf expires the overdue keys that op could see, and reports whether none is left.
-func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
-	if op == nil || !a.leases.mayBeOverdue(a.wallTime()) {
-		return true
-	}
-	keys, all := a.leases.overdue(a.wallTime(), op)
-	if a.unixMS == 0 {
-		return len(keys) == 0
-	}
-	// This command will be deferred in any case. Expire some of its keys, so that its retry makes progress,
-	// unless the entry is already large.
-	if !all && a.keys.changeCount()-a.first > namedChanges {
-		return false
-	}
-	a.expireKeys(keys)
-	return all || !a.hasOverdue()
-}
-
-// expireKeys expires those of the keys that are overdue.
-func (a *applier) expireKeys(keys []string) {
-	for _, key := range keys {
-		if id := a.leases.overdueLease(key, a.wallTime()); id != 0 && a.unixMS != 0 {
-			a.expireLease(id)
-		}
-	}
-}
-
-// expireWrittenOverdue ends an entry. It expires the keys that were overdue when the entry wrote them.
-func (a *applier) expireWrittenOverdue() { a.expireKeys(a.leases.writtenOverdue) }
-
-// conflictsWithOverdue defers a command that took a unique value of an overdue key. That key expires once
-// the command is undone.
-func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
-	if a.indexes.changeCount() == 0 || !a.leases.mayBeOverdue(a.wallTime()) {
-		return nil
-	}
-	for holder := range a.indexes.duplicates {
-		if a.leases.overdueLease(holder.Key(), a.wallTime()) != 0 && holder.Newest().Mod <= a.revision {
-			a.leases.conflicting = append(a.leases.conflicting, holder.Key())
-		}
-	}
-	if len(a.leases.conflicting) == 0 {
-		return nil
-	}
-	return trivetpb.NewDeferral()
-}
-
-// expireConflicting expires the keys that conflictsWithOverdue has found, and reports whether there were any.
-func (a *applier) expireConflicting() bool {
-	if len(a.leases.conflicting) == 0 {
-		return false
-	}
-	a.expireKeys(a.leases.conflicting)
-	a.leases.conflicting = nil
-	return true
-}
-
-// overdue returns the overdue keys that op names. all is false if the ranges of op have more than datedPerRange
-// of them. While the time is unknown, a put may overwrite the key of a real-time TTL that might be overdue.
-func (room *leaseRoom) overdue(now WallTime, op *trivetpb.Op) (keys []string, all bool) {
-	ranged := 0
-	collect := func(dates *datetree.Tree, horizon uint64, skipOverwrites bool) bool {
-		return dates.Earliest() > horizon || yieldNamed(op, skipOverwrites, func(key []byte, r *trivetpb.KeyRange) bool {
-			if r == nil {
-				if d, ok := dates.Get(cast.String(key)); ok && d.Deadline <= horizon {
-					keys = append(keys, string(key))
-				}
-				return true
-			}
-			for key := range dates.Due(cast.String(r.Start), cast.String(r.End), horizon) {
-				if ranged++; ranged > datedPerRange {
-					return false
-				}
-				keys = append(keys, key)
-			}
-			return true
-		})
-	}
-	all = collect(&room.datedKeys, cmp.Or(now.MajorityMS, MaxUnixMS), false) && collect(&room.real.keys, now.horizon(), now.MajorityMS == 0)
-	return keys, all
-}
-
-// MayBeOverdue reports whether anything may be overdue at a time, which may be unknown. It does not lock.
-func (s *Store) MayBeOverdue(now WallTime) bool {
-	return mayBeDue(s.nextDate.Load(), now.MajorityMS) || s.nextReal.Load() <= now.horizon()
-}
-
-// Overdue returns keys that op names and that are overdue at a time: at least one if there are any,
-// but not always all. A command that names them deletes them.
-func (s *Store) Overdue(now WallTime, op *trivetpb.Op) []string {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if !s.state.leases.mayBeOverdue(now) {
-		return nil
-	}
-	keys, _ := s.state.leases.overdue(now, op)
-	return keys
-}
-
-// yieldNamed yields each key or range that op compares, reads or writes, in both branches of transactions. It
-// yields nothing for queue operations, nor, with skipOverwrites, for puts that do not depend on their key's state.
-func yieldNamed(op *trivetpb.Op, skipOverwrites bool, yield func([]byte, *trivetpb.KeyRange) bool) bool {
-	switch op := op.GetOp().(type) {
-	case *trivetpb.Op_Put:
-		return skipOverwrites && overwrites(op.Put) || yield(op.Put.GetKey(), nil)
-	case *trivetpb.Op_Delete:
-		return yield(op.Delete.GetKey(), op.Delete.GetRange())
-	case *trivetpb.Op_Get:
-		return yield(op.Get.GetKey(), nil)
-	case *trivetpb.Op_Range:
-		return yield(nil, op.Range.GetRange())
-	case *trivetpb.Op_Add:
-		return yield(op.Add.GetKey(), nil)
-	case *trivetpb.Op_Touch:
-		return yield(op.Touch.GetKey(), nil)
-	case *trivetpb.Op_Patch:
-		return yield(op.Patch.GetKey(), nil)
-	case *trivetpb.Op_Txn:
-		stops := func(inner *trivetpb.Op) bool { return !yieldNamed(inner, skipOverwrites, yield) }
-		return !slices.ContainsFunc(op.Txn.GetIf(), func(c *trivetpb.Compare) bool {
-			next := c.GetUnchanged().GetNextKeys()
-			return !yield(c.GetKey(), c.GetRange()) || next != nil && !yield(nil, next)
-		}) &&
-			!slices.ContainsFunc(op.Txn.GetThen(), stops) && !slices.ContainsFunc(op.Txn.GetElse(), stops)
-	}
-	return true
 }
 
 // snapshotDates has the deadline of each dated key and job in a snapshot.

@@ -289,19 +289,3 @@ func (room *leaseRoom) LeaseTimes(id uint64) (ttlMS, deadlineMS uint64) {
 	l, _ := room.byID.Get(id)
 	return l.ttlMS, l.deadlineMS
 }
-
-// expireLease ends a lease, and returns the number of its keys. The expiry gets a revision of its own, so a
-// watcher sees the keys of one lease deleted together, whatever else was due. If the lease implements an
-// outdated retention of a dead letter, expireLease rewrites that key instead (replaceOutdatedRetention).
-func (a *applier) expireLease(id uint64) int {
-	a.meter(deadlineWork)
-	l, _ := a.leases.byID.Get(id)
-	if a.replaceOutdatedRetention(l) {
-		return 1
-	}
-	a.expiring = true
-	keys := a.endLease(id, l)
-	a.expiring = false
-	a.commitChanges()
-	return int(keys)
-}

@@ -187,6 +187,7 @@ func (a *applier) readyToRenew(c *trivetpb.LeaseKeepAlive) bool {
 	}
 	if a.unixMS != 0 {
 		a.expireLease(c.Lease)
+		a.commitExpiries()
 	}
 	return a.unixMS != 0
 }

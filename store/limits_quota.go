@@ -93,13 +93,13 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 				continue
 			}
 			if evicted, refusal := a.evictForPrefix(q); !evicted {
-				return cmp.Or(refusal, a.overPrefixQuota(q))
+				return cmp.Or(refusal, a.deferIfOverdue(q.Prefix, a.overPrefixQuota(q)))
 			}
 		} else if p := a.overQuota(op); p == nil {
 			return nil
 		} else if !a.unindexErasedUnder("", work) {
 			if evicted, refusal := a.evictForStore(); !evicted {
-				return cmp.Or(refusal, p)
+				return cmp.Or(refusal, a.deferIfOverdue("", p))
 			}
 		}
 	}

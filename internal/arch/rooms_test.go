@@ -28,9 +28,6 @@ var filesWithoutRoom = []string{"doc.go", "names.go", "state.go", "store.go"}
 // crossings lists each function of package store that uses a field of another room. Before you add one, try a method
 // of the room that owns the field.
 var crossings = []string{
-	// A command reads the live indexes and last reads through the same struct in which a View has their copies.
-	"applier.reading uses indexRoom.all",
-	"applier.reading uses limitRoom.lastReads",
 	// A restore hands what the entry has done so far to the rooms of the next state.
 	"applier.replace uses indexRoom.indexScratch",
 	"applier.replace uses leaseRoom.leaseScratch",
@@ -38,6 +35,9 @@ var crossings = []string{
 	"applier.replace uses queueRoom.queueScratch",
 	// The goroutine that indexes a snapshot's keys also charges their entries to the quotas, in the same pass.
 	"nonKeyReader.addEntries uses limitRoom.quotas",
+	// A command reads the live indexes and last reads through the same struct in which a View has their copies.
+	"state.readingCommitted uses indexRoom.all",
+	"state.readingCommitted uses limitRoom.lastReads",
 }
 
 func roomOf(file string) string {
