@@ -3,8 +3,8 @@
 go-types:
   clients: [go]
   reason: >-
-    Go's types exclude null, NaN, fractions where an integer is needed, and unknown options, so such a call does not
-    compile. Its zero values are covered by rules of their own.
+    Go's types exclude null, NaN, fractions where an integer is needed, a guard that is a text, and unknown options, so
+    such a call does not compile. Its zero values are covered by rules of their own.
 go-zero-limit:
   clients: [go]
   reason: >-
@@ -83,6 +83,21 @@ go-no-ttl-in-updates:
   reason: >-
     WithTTL is not an option of View.Update, so that call does not compile. A function that creates an expiring key puts
     it through its Tx.
+go-updates:
+  clients: [go]
+  reason: >-
+    View.Update changes one document in place, and its function gets no Tx. For anything more, Go has only transactions,
+    so it has no counterpart of update_many or update_once.
+go-request:
+  clients: [go]
+  reason: >-
+    Go's operations are typed values, not the API's JSON. Its DoJSON is for tools that pass documents through, so it takes
+    no headers or guards, and checks no fields.
+go-close:
+  clients: [go]
+  reason: >-
+    Close cancels the calls in flight, because a Go program waits for its calls before it closes their client. The other
+    clients let pending writes finish, because a promise or a task may have been left running.
 blocking-functions:
   clients: [go, python]
   reason: Nothing can interrupt a goroutine or a thread, so a transaction that has timed out ends when its function returns.

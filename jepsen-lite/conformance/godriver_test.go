@@ -147,6 +147,13 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		deleted, err := on.Delete(ctx, c.text(0), options[client.DeleteOption](d, c.Options)...)
 		return deleted.Deleted > 0, err
 	case "add":
+		if _, ok := c.Options["field"]; ok {
+			patched, err := on.Patch(ctx, c.text(0), nil, d.fieldAddition(c))
+			if err != nil {
+				return nil, err
+			}
+			return object{"value": patched.Sums[0]}, nil
+		}
 		sum, err := on.Increment(ctx, c.text(0), int64Of(c.Args[1]), options[client.IncrementOption](d, c.Options)...)
 		return object{"value": sum}, err
 	case "touch":
@@ -171,6 +178,8 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		return nil, err
 	case "enqueue":
 		return on.Queue(c.text(0)).Enqueue(ctx, bytesOf(c.Args[1]), options[client.EnqueueOption](d, c.Options)...)
+	case "cancel_job":
+		return cancelJob(ctx, on, c)
 	case "lock":
 		acquire, ignored := on.TryLock, []string(nil)
 		if wait, ok := c.Options["wait"]; ok {
@@ -191,8 +200,27 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		}, options[client.WorkOption](d, c.Options)...)
 	case "transaction":
 		return d.transaction(ctx, on, c)
+	case "update":
+		return client.JSON[any](on, "").Update(ctx, c.text(0), func(value *any, _ bool) (err error) {
+			*value, err = c.run(object{"old": plain(*value)})
+			return err
+		}, options[client.WriteOption](d, c.Options)...)
 	}
 	panic("a client has no call " + c.Method)
+}
+
+// cancelJob deletes a job by its ID or its unique key, and reports whether there was one.
+func cancelJob(ctx context.Context, on *client.Client, c call) (bool, error) {
+	queue := on.Queue(c.text(0))
+	if id, ok := c.Options["id"]; ok {
+		err := queue.Delete(ctx, id.(string))
+		if errors.Is(err, client.ErrJobNotFound) {
+			return false, nil
+		}
+		return true, err
+	}
+	result, err := on.Txn().Then(queue.OpDeleteUnique(c.Options["unique"].(string))).Commit(ctx)
+	return err == nil && result.Results[0].DeleteUnique.Deleted, err
 }
 
 // transaction runs the function of a call, and commits further operations with its writes.
@@ -200,9 +228,7 @@ func (d *goDriver) transaction(ctx context.Context, on *client.Client, c call, f
 	opts := options[client.WriteOption](d, c.Options, "once")
 	run := func(tx *client.Tx) (any, error) { return c.run(d.handle(goTx{tx, on}, nil)) }
 	if fields, ok := c.Options["once"]; ok {
-		var once client.Once
-		must(decodeStrictly(fields, &once))
-		return client.UpdateOnce(ctx, on, once, run, opts...)
+		return client.UpdateOnce(ctx, on, onceOf(fields), run, opts...)
 	}
 	_, err = on.Update(ctx, func(tx *client.Tx) (err error) {
 		if result, err = run(tx); err != nil {
@@ -297,9 +323,12 @@ func (w *goWatch) next() (any, error) {
 			items = append(items, itemOf(item))
 		}
 		for _, event := range frame.Events {
-			if event.Type == client.EventPut {
+			switch {
+			case event.Type == client.EventPut:
 				items = append(items, itemOf(event.Item))
-			} else {
+			case event.Evicted:
+				items = append(items, object{"key": event.Item.Key, "reason": "evicted"})
+			default:
 				items = append(items, object{"key": event.Item.Key, "reason": "delete"})
 			}
 		}

@@ -2,7 +2,9 @@ package conformance
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"trivet/client"
@@ -54,6 +56,9 @@ func (d *goDriver) option(name string, value any) any {
 	case "if_revision":
 		return client.IfRevision(uint64Of(value))
 	case "guard":
+		if header, ok := value.(string); ok {
+			return ownershipOf(header)
+		}
 		return d.resolve(value).(*client.Lock).Guard()
 	case "idempotency_key":
 		return client.WithIdempotencyKey(value.(string))
@@ -102,6 +107,30 @@ func (d *goDriver) option(name string, value any) any {
 	return flags[name]
 }
 
+// ownershipOf converts a Trivet-Owner header, which has the form POOL/PARTITION=TOKEN.
+func ownershipOf(header string) client.GuardOption {
+	var partition int
+	var token uint64
+	pool, rest, _ := strings.Cut(header, "/")
+	_, err := fmt.Sscanf(rest, "%d=%d", &partition, &token)
+	must(err)
+	return client.WithOwnership(pool, partition, token)
+}
+
+func onceOf(fields any) client.Once {
+	var given struct {
+		Prefix, Key, Request string
+		TTL                  json.Number
+	}
+	must(decodeStrictly(fields, &given))
+	return client.Once{Prefix: given.Prefix, Key: given.Key, Request: given.Request, TTL: seconds(given.TTL)}
+}
+
+// fieldAddition returns the option of a patch that stands for an add with a field.
+func (d *goDriver) fieldAddition(c call) client.FieldOption {
+	return client.AddField(c.Options["field"].(string), int64Of(c.Args[1]), options[client.BoundOption](d, c.Options, "field")...)
+}
+
 func queryOf(fields object) (q client.Query) {
 	var given struct {
 		Equal, In      []any
@@ -136,8 +165,14 @@ func (d *goDriver) operation(on *client.Client, c call) client.Op {
 	case "patch":
 		return client.OpPatch(c.text(0), bytesOf(c.Args[1]))
 	case "delete":
+		if prefix, ok := c.Options["prefix"]; ok {
+			return client.OpDeleteRange(client.Prefix(prefix.(string)))
+		}
 		return client.OpDelete(c.text(0))
 	case "add":
+		if _, ok := c.Options["field"]; ok {
+			return client.OpPatch(c.text(0), nil, d.fieldAddition(c))
+		}
 		return client.OpIncrement(c.text(0), int64Of(c.Args[1]), options[client.OpIncrementOption](d, c.Options)...)
 	case "enqueue":
 		return on.Queue(c.text(0)).OpEnqueue(bytesOf(c.Args[1]), options[client.DelayOption](d, c.Options)...)

@@ -89,6 +89,12 @@ func generate(value object) any {
 	switch tag {
 	case "!repeat":
 		return strings.Repeat(args[0].(string), integer(args[1]))
+	case "!keys":
+		keys := make([]any, integer(args[1]))
+		for n := range keys {
+			keys[n] = fmt.Sprint(args[0], n)
+		}
+		return keys
 	case "!range", "!filled":
 		first, last, list := integer(args[0]), integer(args[1]), []any{}
 		for n := min(first, last); n <= max(first, last); n++ {

@@ -26,12 +26,17 @@
     - {shared.count: [], returns: !above 0, until: true}
     - {expired.count: [], returns: 0}
 
-- rule: listings that wait share a request, and each continues to its end
+- rule: listings and queries that wait share a request, and each continues to its end
   steps:
     - {fill: [$id/many/, 1100]}
     - {put: [$id/large/1, !repeat [x, 500000]]}
+    - {put: [$id/rooms/1, {color: green}]}
+    - {create_index: [$id], with: {prefix: $id/rooms/, fields: [{field: /color, type: text}]}}
     - *fill-the-slots
     - {proxy: [{match: POST /v1/batch.*$id/many/, do: count}], as: shared}
+    - {proxy: [{match: POST /v1/batch.*green, do: count}], as: queried}
+    - {query_page: [$id], with: {equal: [green]}, background: green}
+    - {query_page: [$id], with: {equal: [red]}, background: red}
     - {list: [$id/many/], background: many}
     - {list: [$id/large/], background: large}
     - {list: [$id/none/], background: none}
@@ -40,7 +45,9 @@
     - {many.wait: [], returns: !filled [0, 1099]}
     - {large.wait: [], returns: [{value: !repeat [x, 500000]}]}
     - {none.wait: [], returns: []}
-    - {shared.count: [], returns: !above 0}
+    - {green.wait: [], returns: {items: [{key: $id/rooms/1}]}}
+    - {red.wait: [], returns: {items: []}}
+    - {all: [{shared.count: []}, {queried.count: []}], returns: !above 0}
 
 - rule: a large read does not delay a small one that has waited with it
   steps:

@@ -41,11 +41,18 @@
     - {open: [], as: other}
     - {all: [{add: [$id, 1]}, {other.add: [$id, 1]}], with: {idempotency_key: $id}, returns: {value: 1}}
     - {add: [$id, 2], with: {idempotency_key: $id}, fails: idempotency_key_reused}
-    - each: {key: [" ", "a b", é, !repeat [a, 129]]}
-      add: [$id, 1]
+
+- rule: an idempotency key may be absent, but not malformed
+  steps:
+    - each: {key: [" ", "a b", "a\n", "a\r\nif-match: \"1\"", é, !repeat [a, 129]]}
+      concurrently: true
+      all: &writes [{put: [$id, 1]}, {patch: [$id, {}]}, {touch: [$id]}, {delete: [$id]}, {add: [$id, 1]}, {txn: [], with: {then: [{op: delete, key: $id}]}}, {enqueue: [$id, 1]}]
       with: {idempotency_key: $key}
-      refused: idempotency.key
-    - {add: [$id, 1], with: {idempotency_key: ""}, returns: {value: 2}, differs: {go-empty-key: {refused: idempotency.key}}}
+      refused: idempotency.key.*(1 to 128|visible ASCII)
+    - {all: *writes, with: {idempotency_key: 0}, refused: idempotency key must be a str, differs: go-types}
+    - {update: [$id], with: {idempotency_key: a}, function: [{return: 1}], refused: idempotency_key, differs: go-updates}
+    - {each: {sum: [1, 2]}, add: [$id, 1], with: {idempotency_key: ""}, returns: {value: $sum}, differs: {go-empty-key: {refused: idempotency.key}}}
+    - {each: {key: [null, !undefined ""]}, add: [$id, 1], with: {idempotency_key: $key}, differs: go-types}
 
 - rule: a new index is strict unless strict is false, and a declaration without it matches either kind
   steps:

@@ -53,6 +53,24 @@
     - {add: [$id, 1], with: {max: 5}, fails: {code: out_of_bounds, problem: {value: 4611686018427387905}}}
     - {add: [$id, 4611686018427387905], fails: overflow}
 
+- rule: an add to a field returns the sum, and its error names the key
+  steps:
+    - {add: [$id, 1], with: {field: /stock}, fails: {code: key_not_found, message: !match '"$id"'}}
+    - {put: [$id, {stock: 5}]}
+    - {transaction: [], function: [{tx.add: [$id, -3], with: {field: /stock, min: 0}}]}
+    - {add: [$id, 1], with: {field: /stock}, returns: {value: 3}}
+    - {get: [$id], returns: {value: !exactly {stock: 3}}}
+
+- rule: a TTL pauses only on request, and a touch keeps its kind
+  steps:
+    - {put: [$id/real, 1], with: {ttl: 3600}}
+    - {each: {key: [$id/put, $id/touched]}, concurrently: true, put: [$key, 1], with: {ttl: 3600, ttl_pauses: true}}
+    - {touch: [$id/touched], with: {ttl: 7200}}
+    - each: {key: [{name: real, deadline: !match ^2}, {name: put, deadline: null}, {name: touched, deadline: null}]}
+      all:
+        - {http: [GET, "/v1/kv/$id/$key.name?values=json"], as: item}
+        - {http: [GET, /v1/leases/$item.lease], returns: {deadline: $key.deadline}}
+
 - rule: a TTL is in the unit of its client, and a touch replaces it
   steps:
     - {put: [$id, 1], with: {ttl: 3600}}

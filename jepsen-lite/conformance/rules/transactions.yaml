@@ -50,6 +50,11 @@
         - {tx.delete: [$id/b]}
     - {list: [$id/], returns: [{key: $id/a, value: {n: 2}, version: 2}]}
 
+- rule: a put that keeps its TTL keeps that of an earlier put of its transaction
+  steps:
+    - {transaction: [], function: [{tx.put: [$id, 1], with: {ttl: 3600}}, {tx.put: [$id, 2], with: {keep_ttl: true}}]}
+    - {http: [GET, "/v1/kv/$id?values=json"], returns: {json: 2, lease: !above 0}}
+
 - rule: a function runs again if anything that it has read has changed
   steps:
     - &index {create_index: [$id], with: {prefix: $id/, fields: [{field: /n, type: decimal}]}}
@@ -132,23 +137,27 @@
       transaction: []
       function: [{tx.put: [$id, 1]}, {tx.$write.call: [$id/a, $write.of]}, {tx.get: [$id/a], refused: until the commit}]
       refused: until the commit
+    - transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.ops: [[{op: delete, prefix: $id/}]]}, {tx.get: [$id/a], refused: until the commit}]
+      refused: until the commit
     - *nothing
     - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.list: [$id/], returns: []}, {tx.query: [$id], returns: []}]}
 
 - rule: a failed read prevents the commit, even if the function goes on
   steps:
     - {proxy: [{match: $id/secret, do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied}}]}
-    - each: {call: [get, list, query]}
+    - each: {call: [get, list, query, query_page]}
       transaction: []
       function: [{tx.$call: [$id/secret], fails: permission_denied}, {tx.put: [$id, 1]}]
       fails: permission_denied
-    - {transaction: [], function: [{tx.get: [""], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
+    - {each: {key: ["", !repeat [k, 5000]]}, transaction: [], function: [{tx.get: [$key], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
     - *nothing
 
 - rule: a refused write prevents the commit, even if the function goes on
   steps:
     - {transaction: [], function: [{tx.put: ["", 1], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
     - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id, 1], fails: duplicate_key}], fails: duplicate_key}
+    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.patch: [$id, {}], fails: duplicate_key}], fails: duplicate_key}
     - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id/n, 1], with: {max: 0}}], fails: out_of_bounds}
     - transaction: []
       function: [{each: {i: !range [1, 512]}, tx.put: [$id/$i, 1]}, {tx.put: [$id, 1], fails: too_large}]
@@ -207,19 +216,6 @@
     - {open: [], as: other}
     - {transaction: [], function: [{tx.get: [$id/a]}, {other.delete: [$id/a], with: {within: $tx}}]}
 
-- rule: an update sets the TTL only of a new key, and refuses a plain ttl
-  differs: go-no-ttl-in-updates
-  steps:
-    - {put: [$id/old, 0]}
-    - {each: {key: [old, new]}, update: [$id/$key], with: {ttl_if_new: 3600}, function: [{return: 1}]}
-    - {update_many: [[$id/old, $id/newer]], with: {ttl_if_new: 3600}, function: [{return: [2, 2]}]}
-    - all: [{update: [$id/old], function: []}, {update_many: [[$id/old]], function: []}]
-      with: {ttl: 3600}
-      refused: ttl_if_new.*tx\.put
-    - {update: [$id/old], with: {ttl_if_new: 0}, function: [], refused: ttl_if_new must be positive}
-    - {get: [$id/old], returns: {value: 2, remaining: null}}
-    - {each: {key: [new, newer]}, get: [$id/$key], returns: {remaining: !between [3000, 3601]}}
-
 - rule: the calls of a transaction check their arguments as the client's do
   steps:
     - {put: [$id/a, 1], as: first}
@@ -242,6 +238,11 @@
         - {tx.enqueue: [$id, 1], with: {unique: null}, refused: unique}
         - {tx.list: [$id], with: {limit: .nan}, refused: limit}
       refused: delta
+    - each: {bad: [{value: .nan, options: {}, error: json}, {value: 1, options: {if_revision: 0}, error: if_revision}]}
+      differs: go-types
+      transaction: []
+      function: [{tx.put: [$id, 1]}, {tx.put: [$id/b, $bad.value], with: $bad.options, refused: $bad.error}]
+      refused: $bad.error
     - *nothing
 
 - rule: the error of a commit names the key or the queue of the write that has failed
@@ -382,35 +383,6 @@
       function: [{note: [$run]}, {tx.list: [$id/]}, {tx.put: [$id/$caller, 1]}]
     - {list: [$id/], returns: !length [30]}
     - {notes: [], returns: !length [!between [30, 90]]}
-
-- rule: a request applies once, in any client
-  steps:
-    - {open: [], as: other}
-    - all:
-        - {transaction: [], function: [{tx.add: [$id, 1]}, {return: {paid: 1}}]}
-        - {other.transaction: [], function: [{throw: a repeated request has run its function}]}
-      with: {once: &once {prefix: $id/requests/, key: a, request: pay 1}}
-      returns: {paid: 1}
-    - {transaction: [], with: {once: {prefix: $id/requests/, key: a, request: pay 2}}, function: [], fails: idempotency_key_reused}
-    - {get: [$id], returns: {value: 1}}
-
-- rule: a request whose function throws is not recorded, and one without a key is applied each time
-  steps:
-    - {transaction: [], with: {once: *once}, function: [{tx.add: [$id, 1]}, {throw: refused}], fails: thrown}
-    - {each: {i: [1, 2]}, transaction: [], with: {once: {prefix: $id/requests/, key: ""}}, function: [{tx.add: [$id, 1]}]}
-    - {list: [$id], returns: [{value: 2}]}
-
-- rule: of two duplicates that have both read, one applies
-  steps:
-    - {open: [], as: other}
-    - transaction: []
-      with: {once: *once}
-      function:
-        - {other.transaction: [], with: {once: *once}, function: [{tx.add: [$id, 1]}, {return: inner}]}
-        - {tx.add: [$id, 10]}
-        - {return: outer}
-      returns: inner
-    - {get: [$id], returns: {value: 1}}
 
 - rule: a job ends with the commit of a transaction
   steps:

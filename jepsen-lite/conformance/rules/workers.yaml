@@ -110,6 +110,44 @@
     - {enqueue: [$id, 3], with: {unique: key, replace: true}}
     - {http: [POST, "/v1/queues/$id/receive?values=json", {limit: 5}], returns: {jobs: [{json: 3}]}}
 
+- rule: a job is canceled by its ID or its unique key, once
+  steps:
+    - {enqueue: [$id, 1], as: job}
+    - {transaction: [], function: [{tx.enqueue: [$id, 2], with: {unique: key, delay: 3600}}]}
+    - {each: {found: [true, false], name: [{id: $job}, {unique: key}]}, cancel_job: [$id], with: $name, returns: $found}
+
+- rule: a worker runs one suspect at a time, and other jobs beside it
+  steps:
+    - {each: {i: [1, 2]}, enqueue: [$id, suspect]}
+    - {http: [POST, /v1/queues/$id/receive, {limit: 2, visibility: 1s}]}
+    - {http: [GET, /v1/queues/$id], returns: {ready: 2}, until: true}
+    - work: [$id]
+      with: {concurrency: 5, max_attempts: 2, visibility: 600}
+      background: worker
+      function:
+        - {note: [$job.value]}
+        - {when: {run: 1}, all: [{enqueue: [$id, healthy]}, {notes: [], returns: !match healthy, until: true}, {note: [end]}]}
+    - *empty
+    - {notes: [], returns: [suspect, healthy, end, suspect]}
+
+- rule: a client that closes during an acknowledgment returns the job that came with it
+  differs: go-close
+  steps:
+    - {enqueue: [$id, 1]}
+    - work: [$id]
+      with: {visibility: 600}
+      background: worker
+      function: [{enqueue: [$id, 2]}, {proxy: [{match: ^POST /v1/batch, do: hold}], as: held}, {note: [$job.value]}]
+    - {notes: [], returns: [1], until: true}
+    - {held.count: [], returns: !above 0, until: true}
+    - {close: [], background: closing}
+    - {get: [$id], with: {timeout: 0.2}, fails: closed, until: true}
+    - {held.end: []}
+    - {closing.wait: []}
+    - {worker.wait: [], fails: closed}
+    - {http: [POST, "/v1/queues/$id/receive?values=json", {limit: 9}], returns: {jobs: [{json: 2, attempt: 1}]}}
+    - {notes: [], returns: [1]}
+
 - rule: a worker whose client is closed during a job ends, and the process goes on
   steps:
     - {enqueue: [$id, 1]}

@@ -70,26 +70,30 @@ def function_of(request: dict[str, Any]) -> Any:
     """Returns a function that has the runner execute that of a call."""
     is_handler = request["method"] == "work"
 
-    def start(argument: object) -> Future[Any]:
+    def start(argument: object, **known: object) -> Future[Any]:
         resumed: Future[Any] = Future()
         contexts[id(argument)] = contextvars.copy_context()
         fields = ("id", "value", "attempt") if is_handler else ()
-        send(id=request["id"], run=register(runs, resumed), argument=handle(argument, *fields))
+        send(id=request["id"], run=register(runs, resumed), argument=handle(argument, *fields) | known)
         return resumed
 
     def end(message: dict[str, Any]) -> object:
         if error := message["error"]:
             raise (PermanentError if error["message"] == "permanent" else ThrownError)(error["message"])
-        return message["result"]
+        result = message["result"]
+        if request["method"] == "update_once" and isinstance(result, dict):
+            return result.get("values"), result.get("result"), result.get("ops")
+        return result
 
-    async def in_task(argument: object) -> object:
-        resumed = asyncio.wrap_future(start(argument))
+    async def in_task(argument: object, **known: object) -> object:
+        resumed = asyncio.wrap_future(start(argument, **known))
         while is_handler and not resumed.done():  # the rule decides when the handler of a canceled job returns
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.shield(resumed)
         return end(await asyncio.shield(resumed))  # the runner also resumes a function that has timed out
 
-    return in_task if ASYNC else lambda argument: end(start(argument).result())
+    run = in_task if ASYNC else lambda argument, **known: end(start(argument, **known).result())
+    return (lambda old, tx: run(tx, old=old)) if request["method"].startswith("update") else run
 
 
 async def invoke(function: Any, *args: object, **options: object) -> Any:
@@ -126,6 +130,8 @@ async def call(request: dict[str, Any]) -> object:
             return handle(await invoke(on.lock, *args, **options), "token")
         case "lost" | "canceled":
             return getattr(on, method).is_set()
+        case "update_once":
+            args[0] = Once(**args[0])
         case "work":
             options["stop"] = request["stop"]
     return await invoke(getattr(on, method), *args, **options)

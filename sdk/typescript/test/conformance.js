@@ -57,6 +57,16 @@ const optionsOf = (options) =>
     durations.has(name) && typeof value === 'number' ? value * 1000 : value,
   ]);
 
+/** A rule's function returns null where an update's function returns no value. */
+const valuesOf = (values) => (Array.isArray(values) ? values.map((value) => value ?? undefined) : values);
+
+/** Converts the result of a rule's function for each kind of update. */
+const updates = {
+  update: (value) => value ?? undefined,
+  update_many: valuesOf,
+  update_once: (outcome) => (outcome?.values ? { ...outcome, values: valuesOf(outcome.values) } : outcome),
+};
+
 /** Returns the named options, and the others. */
 const split = (options, ...names) =>
   [true, false].map((named) =>
@@ -85,6 +95,7 @@ const calls = {
   txn: (client, _, options) => client.txn(...split(options, 'if', 'then', 'else')),
   create_index: (client, [name], options) =>
     client.createIndex(name, ...split(options, 'prefix', 'fields', 'unique', 'strict')),
+  update_once: (client, [once, ...args], options) => client.updateOnce(optionsOf(once), ...args, options),
   enqueue: async (on, args, options) => (await on.enqueue(...args, options))?.id,
   list: (on, args, options) => Array.fromAsync(on.list(...args, options)),
   query: (on, args, options) => Array.fromAsync(on.query(...args, options)),
@@ -117,9 +128,11 @@ async function call({ id, method, ...request }) {
   }
   const [on, args] = decode([request.on, request.args]);
   const options = optionsOf(decode(request.options ?? {}));
+  if (options.once) options.once = optionsOf(options.once);
   if (request.cancelable) options.signal = cancelers.set(id, new AbortController()).get(id).signal;
   if (request.function && method === 'work')
     args.push((job) => run(id, job, { id: job.id, value: job.value, attempt: job.attempt }));
+  else if (method in updates) args.push((old, tx) => run(id, tx, { old }).then(updates[method]));
   else if (request.function) args.push((tx) => run(id, tx, {}));
   if (method in calls) return calls[method](on, args, options);
   return on[camelCase(method)](...args, ...(Object.keys(options).length > 0 ? [options] : []));
