@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,7 @@ const tokenReloadInterval = 3 * time.Second
 type credential struct {
 	header string // the value of the Authorization header
 	// ofCluster is set for a Trivet API token, as opposed to a token for a proxy in front of the members.
+	// A malformed one counts too, because it may still contain the secret.
 	ofCluster bool
 }
 
@@ -36,7 +38,7 @@ func newCredential(token string) *credential {
 	if token == "" {
 		return nil
 	}
-	return &credential{"Bearer " + token, apitoken.Valid(token)}
+	return &credential{"Bearer " + token, strings.HasPrefix(token, apitoken.Prefix)}
 }
 
 // sendsToken reports whether to send the token to member n. A token for a proxy is always sent.

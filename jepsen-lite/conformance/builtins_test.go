@@ -34,6 +34,8 @@ func (r *run) builtin(c call) (result any, found bool, err error) {
 		switch c.Method {
 		case "url":
 			return on.URL, true, nil
+		case "address":
+			return on.Listener.Addr().String(), true, nil
 		case "lead_to":
 			on.leadTo(c.Args[0].(string))
 			return nil, true, nil

@@ -104,6 +104,7 @@ func (d *goDriver) open(ctx context.Context, c call) (any, error) {
 	cfg := client.Config{
 		Endpoints: strings.Split(c.text(0), ","), Timeout: seconds(c.Options["timeout"]), DisableDiscovery: true, Logger: slog.New(slog.DiscardHandler),
 	}
+	cfg.Token, _ = c.Options["token"].(string)
 	if c.Options["failing_hooks"] == true {
 		cfg.OnCall = func(context.Context, client.CallInfo) { panic("a hook fails on purpose") }
 		cfg.Traceparent = func(context.Context) string { panic("a hook fails on purpose") }

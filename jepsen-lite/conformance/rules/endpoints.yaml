@@ -173,6 +173,22 @@
         - {open: [$url$path], as: new}
         - {new.get: [$id], fails: forbidden}
 
+- rule: an API token is sent over plain HTTP only if the endpoint says so
+  steps:
+    - {endpoint: [$member], as: front}
+    - {front.address: [], as: address}
+    - {front.proxy: [{do: respond, status: 403, body: *denied}]}
+    - each:
+        case:
+          - {scheme: "", token: tv1.withheld, sent: 0}
+          - {scheme: "http://", token: tv1.explicit, sent: !above 0}
+          - {scheme: "", token: for-a-proxy, sent: !above 0}
+      all:
+        - {front.proxy: [{match: Bearer $case.token, do: count}], as: exposed}
+        - {open: [$case.scheme$address], with: {token: $case.token}, as: new}
+        - {new.get: [$id], fails: forbidden}
+        - {exposed.count: [], returns: $case.sent}
+
 - rule: a body that is too large is not applied
   steps:
     # A member responds without reading the body, which the proxy would hide.
