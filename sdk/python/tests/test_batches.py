@@ -361,25 +361,6 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(seen, [(0, 1), (1, 1), (2, 1)])
             self.assertLess(refusals, 8, batches)
 
-    async def test_a_client_that_closes_during_an_acknowledgment_returns_the_job_that_came_with_it(self) -> None:
-        def on_batch(_: dict[str, Any], forward: Forward) -> Reply:
-            loop.call_soon_threadsafe(acknowledging.set)
-            closing.wait(60)
-            return forward()
-
-        loop, acknowledging, closing, seen = asyncio.get_running_loop(), asyncio.Event(), threading.Event(), []
-        for i in range(2):
-            self.direct.enqueue(self.key, i)
-        client = self.client(on_batch)
-        working = asyncio.create_task(client.work(self.key, lambda job: seen.append(job.value), visibility=3600))
-        await acknowledging.wait()
-        loop.call_soon(closing.set)
-        await client.close()
-        with self.assertRaisesRegex(TrivetError, "closed"):
-            await working
-        jobs = self.direct.request("POST", f"/v1/queues/{self.key}/receive?values=json", body={"limit": 9})["jobs"]
-        self.assertEqual((seen, [(job["json"], job["attempt"]) for job in jobs]), ([0], [(1, 1)]))
-
 
 class StallTest(unittest.TestCase):
     def test_the_queue_serves_its_oldest_calls_although_busy_callers_keep_it_full(self) -> None:

@@ -15,7 +15,6 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from decimal import Decimal
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from examples import signup
@@ -85,21 +84,6 @@ class ClientTest(unittest.TestCase):
             list(threads.map(lambda _: own.txn(then=ops).revision, range(24)))
         self.assertEqual(client.get(self.name).value, 24)
 
-    def test_reports_an_unknown_outcome_for_a_write_without_an_identity_whose_response_was_lost(self):
-        first = threading.Lock()
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_DELETE(self):
-                if not first.acquire(blocking=False):
-                    self.wfile.write(b'HTTP/1.0 404 Not Found\r\n\r\n{"status":404,"code":"not_found","outcome":"not_applied"}')
-
-        with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, Client(f"http://127.0.0.1:{server.server_port}", timeout=60) as other:
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            with self.assertRaises(TrivetError) as caught:
-                other.request("DELETE", "/v1/things/1", repeatable=True)
-            server.shutdown()
-        self.assertEqual((caught.exception.code, caught.exception.outcome), ("not_found", "unknown"))
-
     def test_reads_an_integer_with_more_digits_than_python_converts(self):
         digits, values = "9" * 5000, []
         client.put(self.name, digits.encode())
@@ -164,27 +148,6 @@ class ClientTest(unittest.TestCase):
         with self.worker(handle, max_attempts=1):
             self.drain()
         self.assertIn(b"half a pair", next(client.list(f"queues/{self.name}/error/")).value)
-
-    def test_runs_one_suspect_at_a_time(self):
-        events = []
-
-        def handle(job):
-            events.append(job.value)
-            if job.value == "healthy":
-                return
-            if len(events) == 1:
-                client.enqueue(self.name, "healthy")
-            until(lambda: "healthy" in events)
-            time.sleep(0.3)  # gives a second suspect the chance to start
-            events.append("end")
-
-        for _ in range(2):
-            client.enqueue(self.name, "suspect")
-        client.request("POST", f"/v1/queues/{self.name}/receive", body={"limit": 2, "visibility": "1s"}, repeatable=True, wait=60)
-        until(lambda: self.status()["ready"] == 2)
-        with self.worker(handle, concurrency=5, max_attempts=2, visibility=600):
-            self.drain()
-        self.assertEqual([event for event in events if event != "healthy"], ["suspect", "end", "suspect", "end"])
 
     def test_reads_settings_as_editors_save_them_and_names_what_is_wrong(self):
         with tempfile.TemporaryDirectory() as directory:

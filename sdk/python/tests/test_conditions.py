@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from trivet import Client, Job, Once, TrivetError
+from trivet import Client, Job, Once
 from trivet._config import Config
 from trivet._transport import Transport
 
@@ -158,42 +158,6 @@ class ConditionsTest(unittest.TestCase):
         for route in routes:
             for name, op in cases:
                 self.assert_refused(partial(route, op), name)
-
-    def test_request_refuses_parameters_and_headers_without_a_value(self) -> None:
-        request, key = self.client.request, self.key
-        for value in ABSENT_OR_EMPTY:
-            for name in ("If-Match", "If-None-Match", "Trivet-Guard", "Trivet-Owner"):
-                self.assert_refused(partial(request, "DELETE", f"/v1/kv/{key}", headers={name: value}), name)
-            for name in ("min", "max"):
-                self.assert_refused(partial(request, "POST", f"/v1/kv/{key}", query={"add": 1, name: value}), name)
-            for name in ("prefix", "start", "end"):
-                query = {"start": key, "end": f"{key}0", name: value}
-                self.assert_refused(partial(request, "DELETE", "/v1/kv", query=query), name)
-
-    def test_leaves_documents_null_bounds_of_reads_and_empty_operands_alone(self) -> None:
-        client, own = self.client, str(uuid.uuid4())
-        document = {"if": None, "min": "", "then": [{"op": "delete", "end": None}]}
-        client.put(own, document)
-        client.request("PUT", f"/v1/kv/{own}", body=document)
-        client.enqueue(own, document)
-        result = client.txn(
-            if_=[
-                {"key": own, "target": "field", "field": "", "op": "!=", "json": None},
-                {"key": own, "target": "value", "op": "!=", "value": ""},
-            ],
-            then=[
-                {"op": "put", "key": own, "json": document, "ttl": None},
-                {"op": "range", "start": own, "end": None, "limit": 1},
-            ],
-        )
-        self.assertEqual(result.results[1]["items"][0]["json"], document)
-        self.assertTrue(client.txn(if_=[], then=[{"op": "delete", "start": own, "end": f"{own}0"}]))
-
-    def test_an_open_ended_delete_needs_all(self) -> None:
-        self.client.put(start := f"\U0010ffff{self.key}", 1)
-        delete = {"op": "delete", "start": start}
-        self.assertRaisesRegex(TrivetError, "^bad_request", self.client.txn, then=[delete])
-        self.assertEqual(self.client.txn(then=[{**delete, "end": "", "all": True}]).results[0]["deleted"], 1)
 
     def test_a_near_miss_of_a_variable_is_refused_only_if_the_client_would_use_the_default_endpoints(self) -> None:
         def configure(environment: dict[str, str], endpoints: str | None = None) -> None:

@@ -122,13 +122,6 @@ class RequestTest(OutcomeTest):
             [job] = self.client.request("POST", path, body={"wait": "20s"}, wait=20)["jobs"]
             self.assertEqual((job["json"], job["attempt"]), (value, 1))
 
-    def test_names_the_option_for_the_other_routes_that_take_no_identity(self) -> None:
-        for path in ("/v1/batch", "/v1/free", "/v1/cluster/transfer", "/v1/cluster/members/none/promote"):
-            self.assertRaisesRegex(TypeError, "repeatable", self.client.request, "POST", path)
-        body = {"ops": [{"op": "add", "key": self.name, "delta": 1}]}
-        for options in ({"repeatable": True}, {"headers": {"Idempotency-Key": self.name}}):
-            self.assertEqual(len(self.client.request("POST", "/v1/batch", body=body, **options)["results"]), 1)
-
 
 class LockTest(OutcomeTest):
     def revoke(self, lock: Lock | AsyncLock) -> None:

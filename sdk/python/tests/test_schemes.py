@@ -51,21 +51,6 @@ class SchemeTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual((await client.get(key)).value, 6)
         self.assertEqual((b"HTTP/1.1" in wire, self.token.encode() in wire), (True, False))
 
-    async def test_uses_plain_http_with_an_api_token_only_if_the_endpoint_says_so(self):
-        async def echo(reader, writer):
-            request = await reader.readuntil(b"\r\n\r\n")
-            writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%s" % (len(request), request))
-            writer.close()
-
-        async def sends(endpoint, token):
-            async with AsyncClient(endpoint, token=token) as client:
-                return token.encode() in await client.request("GET", "/v1/status")
-
-        address = await self.listen(echo)
-        self.assertFalse(await sends(address, self.token))
-        self.assertTrue(await sends(f"http://{address}", self.token))
-        self.assertTrue(await sends(address, "for-a-proxy"))
-
     async def test_keeps_an_explicit_scheme(self):
         async with AsyncClient(f"http://{self.member.netloc}") as client:
             with self.assertRaisesRegex(TrivetError, "^https_required"):

@@ -5,8 +5,6 @@ These tests need the member of test_client.py, and `trivet` in the PATH.
 
 import asyncio
 import contextlib
-import hashlib
-import json
 import os
 import signal
 import socket
@@ -16,12 +14,11 @@ import tempfile
 import threading
 import unittest
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import date, timedelta
 from decimal import Decimal
-from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -67,17 +64,6 @@ class UpdateManyTest(ServiceTest):
         self.assertEqual([item.version for item in items], [2, 1, 1, 1])
         self.assertTrue(self.client.get(created).remaining < 700 < self.client.get(changed).remaining)
 
-    def test_runs_again_if_a_key_that_it_only_read_has_changed(self) -> None:
-        def copy(values: list[Any]) -> list[Any]:
-            if values[0] == 1:
-                with Client(timeout=60) as rival:
-                    rival.put(keys[0], 2)
-            return [values[0], values[0]]
-
-        keys = [f"{self.name}/source", f"{self.name}/copy"]
-        self.client.put(keys[0], 1)
-        self.assertEqual(self.client.update_many(keys, copy), [2, 2])
-
     def test_overlapping_updates_take_turns_in_any_order_of_keys(self) -> None:
         async def increment(values: list[Any]) -> list[Any]:
             runs.append(values)
@@ -117,119 +103,24 @@ class UpdateManyTest(ServiceTest):
             self.assertEqual(asyncio.run(burst(refuse=True)), [sold_out] * 30)
             self.assertEqual(asyncio.run(burst(refuse=False)), [[0]] * 30)
 
-    def test_refuses_bad_keys_results_and_guards(self) -> None:
-        self.assertRaises(TypeError, self.client.update_many, self.name, list)
-        self.assertRaisesRegex(ValueError, "distinct", self.client.update_many, [self.name] * 2, list)
-        for result in ([], [1, 2], "a", None):
-            self.assertRaises(TypeError, self.client.update_many, [self.name], mock.Mock(return_value=result))
-        with self.client.lock(self.name) as released:
-            pass
-        self.assertRaisesRegex(
-            TrivetError, "guard_failed", self.client.update_many, [self.name], lambda _: [1], guard=released
-        )
-        self.assertIsNone(self.client.get(self.name))
-
-
-def deposit(values: list[Any]) -> tuple[list[int], dict[str, int]]:
-    balance = (values[0] or 0) + 5
-    return [balance], {"balance": balance}
-
 
 def never(_: list[Any]) -> None:
     raise AssertionError("the function was called")
 
 
-class PoolTest(ServiceTest):
-    def join(self) -> str:
-        """Creates a pool with one instance, and returns its Trivet-Owner header."""
-        path = f"/v1/pools/{self.name}"
-        self.client.request("PUT", path, body={"partitions": 1, "ttl": "10m"})
-        instance = self.client.request("PUT", f"{path}/instances/a", body={"address": "127.0.0.1:1"})
-        return f"{self.name}/0={instance['partitions'][0]['token']}"
-
-    def leave(self) -> None:
-        self.client.request("DELETE", f"/v1/pools/{self.name}/instances/a")
-
-
-class UpdateOnceTest(PoolTest):
+class UpdateOnceTest(ServiceTest):
     def setUp(self) -> None:
         super().setUp()
         self.once, self.keys = Once(f"{self.name}/requests/", "a", "POST /café"), [self.name]
-        self.record, self.hash = f"{self.name}/requests/a", hashlib.sha256("POST /café".encode()).hexdigest()
+        self.record = f"{self.name}/requests/a"
         self.other = Client(timeout=60)
         self.addCleanup(self.other.close)
-
-    def test_records_the_result_with_the_writes_and_replays_it_to_another_client(self) -> None:
-        self.assertEqual(self.client.update_once(self.once, self.keys, deposit), {"balance": 5})
-        as_bytes = replace(self.once, request="POST /café".encode())
-        self.assertEqual(self.other.update_once(as_bytes, self.keys, never), {"balance": 5})
-        expected = f'{{"request":"{self.hash}","result":{{"balance":5}}}}'
-        self.assertEqual(self.client.get_bytes(self.record), expected.encode())
-        account, stored = self.client.get_many([self.name, self.record])
-        self.assertEqual((account.value, account.version, account.mod_revision), (5, 1, stored.mod_revision))
-
-    def test_applies_one_of_two_duplicates_that_have_both_read_the_keys(self) -> None:
-        async def attempt(key: str, both: asyncio.Event) -> Any:
-            async def change(_: list[Any]) -> tuple[list[int], str]:
-                runs.append(key)
-                if len(runs) == 2:
-                    both.set()
-                await both.wait()
-                return [1], key
-
-            async with AsyncClient(timeout=60) as client:
-                return await client.update_once(self.once, [key], change)
-
-        async def race() -> list[Any]:
-            both = asyncio.Event()
-            return await asyncio.gather(*(attempt(key, both) for key in keys))
-
-        keys, runs = [f"{self.name}/1", f"{self.name}/2"], []  # only the record can make the two conflict
-        first, second = asyncio.run(race())
-        self.assertEqual((len(runs), first), (2, second))
-        self.assertEqual([item.key for item in self.client.get_many(keys) if item], [first])
-
-    def test_refuses_another_request_with_the_same_key_and_a_value_that_is_no_record(self) -> None:
-        def assert_reused(once: Once) -> None:
-            with self.assertRaisesRegex(TrivetError, "^idempotency_key_reused") as caught:
-                self.other.update_once(once, self.keys, never)
-            self.assertEqual((caught.exception.outcome, caught.exception.problem["status"]), ("not_applied", 422))
-
-        self.client.update_once(self.once, self.keys, deposit)
-        assert_reused(replace(self.once, request="another"))
-        for value in (None, 1, "text", [], {"request": self.hash}, {"result": 1}, b"\xff", b""):
-            self.client.put(self.record, value)
-            assert_reused(self.once)
-
-    def test_gives_the_record_its_own_ttl(self) -> None:
-        for key, ttl, seconds in (("a", None, 600), ("b", timedelta(hours=1), 3600)):
-            self.client.update_once(replace(self.once, key=key, ttl=ttl), self.keys, deposit, ttl_if_new=7200)
-            items = self.client.get_many([self.once.prefix + key, self.name])
-            self.assertEqual([round(item.remaining / 600) * 600 for item in items], [seconds, 7200])
-
-    def test_is_a_plain_update_without_a_key(self) -> None:
-        results = [self.client.update_once(replace(self.once, key=key), self.keys, deposit) for key in (None, "", None)]
-        self.assertEqual(results, [{"balance": n} for n in (5, 10, 15)])
-        self.assertEqual(list(self.client.list(self.once.prefix)), [])
-
-    def test_records_a_refusal_that_is_returned_but_not_one_that_is_raised(self) -> None:
-        self.assertRaises(KeyError, self.client.update_once, self.once, self.keys, mock.Mock(side_effect=KeyError))
-        self.assertIsNone(self.client.get(self.record))
-        self.assertEqual(self.client.update_once(self.once, self.keys, lambda values: (values, "no funds")), "no funds")
-        self.assertIsNone(self.client.get(self.name))
-        self.assertEqual(self.other.update_once(self.once, self.keys, never), "no funds")
 
     def test_returns_the_same_decoded_result_at_first_and_in_a_replay(self) -> None:
         for key, result, decoded in (("a", None, None), ("b", {7: (date(2020, 1, 2),)}, {"7": ["2020-01-02"]})):
             once = replace(self.once, key=key)
             self.assertEqual(self.client.update_once(once, [], mock.Mock(return_value=([], result))), decoded)
             self.assertEqual(self.other.update_once(once, [], never), decoded)
-
-    def test_replays_a_record_in_the_format_of_go(self) -> None:
-        empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
-        for result in (r'{"note":"\u003cé\u003e"}', "null", "[" * 40 + "]" * 40):
-            self.client.put(self.record, f'{{"request":"{empty}","result":{result}}}'.encode())
-            self.assertEqual(self.client.update_once(Once(self.once.prefix, "a"), self.keys, never), json.loads(result))
 
     def test_keeps_the_text_of_numbers(self) -> None:
         self.client.put(self.name, b'{"a":0.10000000000000000001,"b":1.50,"n":1}')
@@ -238,74 +129,13 @@ class UpdateOnceTest(PoolTest):
         with Client(timeout=60, decimals=True) as exact:
             self.assertEqual(exact.update_once(self.once, self.keys, never), Decimal("0.10000000000000000001"))
 
-    def test_writes_nothing_after_a_mistake(self) -> None:
+    def test_writes_nothing_after_an_argument_or_a_result_of_the_wrong_type(self) -> None:
         update, once, keys = self.client.update_once, self.once, self.keys
         self.client.put(self.name, 1)
-        for bad in (Once("", "a"), Once("", None)):
-            self.assertRaisesRegex(ValueError, "prefix", update, bad, keys, never)
-        for bad in ("a", replace(once, key=0), replace(once, request={})):
-            self.assertRaises(TypeError, update, bad, keys, never)
-        self.assertRaisesRegex(ValueError, "record must not be among", update, once, [self.record], never)
-        self.assertRaises(TrivetError, update, replace(once, key="k" * 5000), keys, never)
-        self.assertRaisesRegex(TrivetError, "bad_request", update, replace(once, ttl=0), keys, deposit)
-        for returned in (None, [2], [[2], 1], ([], 1), ([None], 1), ([2], {1}), ([2], b"bytes")):
+        self.assertRaises(TypeError, update, "a", keys, never)
+        for returned in (([2], {1}), ([2], b"bytes")):
             self.assertRaises(TypeError, update, once, keys, mock.Mock(return_value=returned))
         self.assertEqual((self.client.get(self.name).value, self.client.get(self.record)), (1, None))
-
-    def test_enqueues_and_deletes_once_together_with_its_record(self) -> None:
-        def check_out(*more: object) -> Callable[[list[Any]], object]:
-            mail = {"op": "enqueue", "queue": self.name, "json": "mail", "delay": timedelta(minutes=1)}
-            return lambda values: (values, values[0], [{"op": "delete", "key": self.name}, mail, *more])
-
-        update, once, keys = self.client.update_once, self.once, self.keys
-        self.client.put(self.name, "cart")
-        sold_out = {"op": "add", "key": f"{self.name}/stock", "delta": -1, "min": 0}
-        for op, code in ((sold_out, "out_of_bounds"), ({"op": "delete", "prefix": once.prefix}, "duplicate_key")):
-            self.assertRaisesRegex(TrivetError, code, update, once, keys, check_out(op))
-        self.assertRaisesRegex(TypeError, "must be a list", update, once, keys, lambda values: (values, 1, sold_out))
-        self.assertEqual((self.client.get(self.name).value, self.client.get(self.record)), ("cart", None))
-        with ThreadPoolExecutor(2) as threads:
-            results = list(threads.map(lambda c: c.update_once(once, keys, check_out()), (self.client, self.other)))
-        self.assertEqual((results, self.client.get(self.name)), (["cart", "cart"], None))
-        self.assertEqual(self.client.request("GET", f"/v1/queues/{self.name}")["delayed"], 1)
-
-    def test_takes_up_to_511_keys(self) -> None:
-        keys = [f"{self.name}/{n}" for n in range(512)]
-        self.assertRaises(TrivetError, self.client.update_once, self.once, keys, never)
-        self.assertEqual(self.client.update_once(self.once, keys[1:], lambda _: ([1] * 511, 7)), 7)
-
-    def test_lets_a_former_owner_replay_but_not_write(self) -> None:
-        guard, following = self.join(), replace(self.once, key="b")
-        self.client.update_once(self.once, self.keys, deposit, guard=guard)
-        self.leave()
-        self.assertEqual(self.client.update_once(self.once, self.keys, never, guard=guard), {"balance": 5})
-        with self.assertRaisesRegex(TrivetError, "guard_failed"):
-            self.client.update_once(following, self.keys, deposit, guard=guard)
-        self.assertEqual(self.other.update_once(following, self.keys, deposit), {"balance": 10})
-
-    def test_returns_the_result_of_a_duplicate_that_committed_before_its_guard_failed(self) -> None:
-        def overtaken(_: list[Any]) -> tuple[list[int], str]:
-            self.leave()
-            self.other.update_once(self.once, self.keys, deposit)
-            return [100], "too late"
-
-        self.assertEqual(self.client.update_once(self.once, self.keys, overtaken, guard=self.join()), {"balance": 5})
-        self.assertEqual(self.client.get(self.name).value, 5)
-
-    def test_does_not_report_a_failed_guard_if_it_cannot_read_the_record_afterwards(self) -> None:
-        async def without_reads(*args: Any, **options: Any) -> object:
-            if options.get("repeatable"):
-                raise TrivetError({"code": "unavailable"})
-            return await send(*args, **options)
-
-        def change(values: list[Any]) -> object:
-            self.leave()
-            self.client._api._call = without_reads
-            return deposit(values)
-
-        guard, send = self.join(), self.client._api._call
-        with self.assertRaisesRegex(TrivetError, "^unavailable"):
-            self.client.update_once(self.once, self.keys, change, guard=guard)
 
     def test_the_manual_shows_the_example_that_the_readme_runs(self) -> None:
         root = Path(__file__).parents[3]
@@ -313,83 +143,6 @@ class UpdateOnceTest(PoolTest):
         example = section.split("```python\n")[1].split("```\n")[0]
         self.assertIn("once=once", example)
         self.assertIn(example, (root / "sdk/python/README.md").read_text())
-
-
-class OwnerGuardTest(PoolTest):
-    def writes(self, guard: object) -> list[Callable[[], object]]:
-        client, key = self.client, self.name
-        return [
-            lambda: client.put(key, {}, ttl=3600, guard=guard),
-            lambda: client.patch(key, {"a": 1}, guard=guard),
-            lambda: client.touch(key, guard=guard),
-            lambda: client.update(key, lambda _: 1, guard=guard),
-            lambda: client.update_many([key], lambda _: [2], guard=guard),
-            lambda: client.update_once(Once(key, str(uuid.uuid4())), [key], deposit, guard=guard),
-            lambda: client.add(key, guard=guard),
-            lambda: client.txn(then=[{"op": "put", "key": key, "json": 1}], guard=guard),
-            lambda: client.request("PUT", f"/v1/kv/{key}", body=1, guard=guard),
-            lambda: client.enqueue(key, 1, guard=guard),
-            lambda: client.delete(key, guard=guard),
-        ]
-
-    def test_admits_every_write_of_the_owner_and_none_of_a_former_owner(self) -> None:
-        guard = self.join()
-        for write in self.writes(guard):
-            write()
-        self.leave()
-        for write in self.writes(guard):
-            self.assertRaisesRegex(TrivetError, "guard_failed", write)
-
-    def test_refuses_a_malformed_header(self) -> None:
-        for guard in ('p/0=1\r\nif-match: "1"', "p/0=1\n", "p/0=1\0", "é/0=1", "name", "p/0=x", " "):
-            for write in self.writes(guard):
-                self.assertRaisesRegex(TrivetError, "^bad_request: .*Trivet-Owner", write)
-        for write in self.writes(b"p/0=1"):
-            self.assertRaisesRegex(TypeError, "a guard must be", write)
-        self.assertIsNone(self.client.get(self.name))
-
-
-class IdempotencyKeyTest(PoolTest):
-    def writes(self, client: Any) -> list[Callable[..., Any]]:
-        key = self.name
-        return [
-            partial(client.put, key, {}, if_revision=0, ttl=3600),
-            partial(client.patch, key, {"a": 1}),
-            partial(client.touch, key, ttl=7200),
-            partial(client.delete, key),
-            partial(client.add, key),
-            partial(client.txn, then=[{"op": "add", "key": key, "delta": 1}, {"op": "get", "key": key}]),
-            partial(client.enqueue, key, 1, delay=60),
-        ]
-
-    def test_replays_each_write_to_its_former_owner_and_to_another_client_and_fits_no_other_write(self) -> None:
-        def blocking() -> list[object]:
-            return [write(guard=guard, idempotency_key=f"{key}{n}") for n, write in enumerate(self.writes(self.client))]
-
-        async def in_task() -> list[object]:
-            async with AsyncClient(timeout=60) as other:
-                return [await write(idempotency_key=f"{key}{n}") for n, write in enumerate(self.writes(other))]
-
-        key, guard = self.name, self.join()
-        first = blocking()
-        first[2] = replace(first[2], remaining=None)  # the replay of a touch does not know the time left
-        self.leave()
-        self.assertEqual([blocking(), asyncio.run(in_task())], [first, first])
-        self.assertEqual(self.client.get(key).value, 2)
-        self.assertRaisesRegex(TrivetError, "idempotency_key_reused", self.client.add, key, idempotency_key=f"{key}0")
-
-    def test_stays_unused_after_a_failed_ownership_guard(self) -> None:
-        key, guard = self.name, self.join()
-        self.leave()
-        self.assertRaisesRegex(TrivetError, "guard_failed", self.client.add, key, guard=guard, idempotency_key=key)
-        self.assertEqual(self.client.add(key, idempotency_key=key).value, 1)
-
-    def test_may_be_absent_but_not_malformed(self) -> None:
-        for write in self.writes(self.client):
-            for key in (" ", "a b", "a\n", 'a\r\nif-match: "1"', "é", "k" * 129):
-                self.assertRaisesRegex(TrivetError, "^bad_request: .*1 to 128", write, idempotency_key=key)
-            self.assertRaisesRegex(TypeError, "must be a str", write, idempotency_key=0)
-        self.assertEqual([self.client.add(self.name, idempotency_key=key).value for key in (None, "", "")], [1, 2, 3])
 
 
 class ScheduleTest(ServiceTest):

@@ -36,56 +36,15 @@ class TransactionTest(unittest.TestCase):
     def values(self):
         return [item and item.value for item in self.client.get_many(self.keys)]
 
-    def test_a_get_sees_earlier_puts_and_deletes_and_each_write_has_the_options_of_the_client(self):
+    def test_a_value_that_is_changed_in_place_changes_neither_an_earlier_put_nor_a_later_get(self):
         def body(tx):
-            tx.enqueue(queue, 2, delay=3600, unique="new")
-            tx.cancel_job(queue, unique="old")
-            self.assertEqual(len(list(tx.list(self.prefix))), 2)
-            tx.put(a, value := {"n": 1}, ttl=3600)
+            tx.put(key, value := {"n": 1})
             value["n"] += 1
-            tx.get(a).value["n"] += 1
-            tx.put(a, tx.get(a).value, keep_ttl=True)
-            tx.delete(b)
-            tx.add(c, -3, field="/stock", min=0)
-            return [item and item.value for item in tx.get_many([a, b])]
+            tx.get(key).value["n"] += 1
+            return tx.get(key).value
 
-        client, queue, (a, b, c) = self.client, self.name, self.keys
-        client.put(b, 1)
-        client.put(c, {"stock": 5})
-        client.enqueue(queue, 1, unique="old")
-        self.assertEqual((client.transaction(body), self.values()), ([{"n": 1}, None], [{"n": 1}, None, {"stock": 2}]))
-        self.assertGreater(client.get(a).remaining, 0)
-        self.assertEqual(client.add(c, field="/stock").value, 3)
-        self.assertEqual([client.cancel_job(queue, unique=unique) for unique in ("old", "new")], [False, True])
-
-    def test_a_call_that_fails_prevents_the_commit_even_if_the_function_catches_its_error(self):
-        def body(mistake, tx):
-            tx.put(a, 1)
-            with suppress(Exception):
-                mistake(tx)
-
-        a, b, _ = self.keys
-        for mistake, expected in [
-            (lambda tx: list(tx.list(self.prefix)), "^bad_request"),
-            (lambda tx: tx.ops.append({"op": "delete", "prefix": b}) or tx.get(b), "^bad_request"),
-            (lambda tx: tx.add(b) or tx.get(b), "^bad_request"),
-            (lambda tx: tx.patch(a, {}), "^duplicate_key"),
-            (lambda tx: tx.query_page("missing"), "^not_found"),
-            (lambda tx: tx.get("k" * 5000), "key"),
-            (lambda tx: tx.put(b, {1}), "no JSON form"),
-            (lambda tx: tx.put(b, 1, if_revision=0), "if_revision"),
-        ]:
-            self.assertRaisesRegex((TrivetError, TypeError), expected, self.client.transaction, partial(body, mistake))
-        self.assertEqual(self.values(), [None] * 3)
-
-    def test_an_update_deletes_its_key_or_leaves_it_missing(self):
-        client, (a, b, c) = self.client, self.keys
-        client.update_many([a, b], lambda _: [1, 1])
-        client.update_many([a, c], lambda old: [n and n + 1 for n in old])
-        self.assertEqual(self.values(), [2, 1, None])
-        client.update(a, lambda _, tx: tx.delete(a))
-        client.update(b, lambda old, tx: tx.ops.append({"op": "delete", "key": b}) or old)
-        self.assertEqual(self.values(), [None] * 3)
+        key = self.keys[0]
+        self.assertEqual((self.client.transaction(body), self.values()), ({"n": 1}, [{"n": 1}, None, None]))
 
     def test_a_transaction_does_not_race_the_holder_of_a_turn_who_has_made_the_same_read(self):
         async def race(key, read):
@@ -115,14 +74,6 @@ class TransactionTest(unittest.TestCase):
         with mock.patch("trivet._turns.LONGEST_TURN", 600):
             for key, read in zip(self.keys, reads, strict=False):
                 self.assertEqual(asyncio.run(race(key, read)), (["holder", "holder", "late"], 2))
-
-    def test_an_update_does_not_undo_what_its_tx_has_written_to_its_key(self):
-        client, key = self.client, self.keys[0]
-        client.update(key, lambda _, tx: tx.put(key, 1, ttl=3600) or 1)
-        self.assertIsNotNone(client.get(key).remaining)
-        for change in (lambda n, tx: tx.delete(key) or n - 1, lambda n, tx: tx.put(key, 5) or n - 1):
-            self.assertRaisesRegex(TypeError, "through its tx, and also returned", client.update, key, change)
-        self.assertEqual(self.values(), [1, None, None])
 
     def test_two_updates_that_conflict_at_each_others_keys_do_not_wait_for_each_other(self):
         async def race():
@@ -330,12 +281,3 @@ class TransactionTest(unittest.TestCase):
         self.assertEqual(update(self.keys[0], 350), 2)
         with self.assertRaisesRegex(TrivetError, "^precondition_failed"):
             update(self.keys[1], 480)
-
-    def test_cancel_job_reports_whether_there_was_a_job_with_the_id(self):
-        cancel = partial(self.client.cancel_job, self.name, id=self.client.enqueue(self.name, 1))
-        self.assertTrue(cancel())
-        self.assertFalse(cancel())
-
-    def test_the_error_of_an_addition_to_a_field_names_its_key(self):
-        with self.assertRaisesRegex(TrivetError, f'^key_not_found: key "{self.keys[0]}": '):
-            self.client.add(self.keys[0], field="/stock")

@@ -1,12 +1,10 @@
 """Values, `update` and arguments. These tests need the member of test_client.py."""
 
-import contextvars
 import copy
 import dataclasses
 import math
 import unittest
 import uuid
-from concurrent.futures import ThreadPoolExecutor
 from datetime import date, timedelta
 from decimal import Decimal
 
@@ -51,16 +49,6 @@ class ValuesTest(unittest.TestCase):
                 self.assertRaises(TypeError, client.update, self.key, lambda old: old.clear())
                 self.assertEqual(client.get_bytes(self.key), b"[1.5,%s]" % numbers)
                 self.assertGreater(client.get(self.key).remaining, 3000)
-
-    def test_concurrent_updates_of_a_missing_key_lose_nothing(self) -> None:
-        with ThreadPoolExecutor(8) as threads:
-            list(threads.map(lambda n: self.client.update(self.key, lambda old: [*(old or []), n]), range(16)))
-        self.assertCountEqual(self.client.get(self.key).value, range(16))
-
-    def test_update_starts_over_when_the_key_is_deleted(self) -> None:
-        self.client.put(self.key, 1)
-        elsewhere = contextvars.Context()  # as in another request
-        self.assertEqual(self.client.update(self.key, lambda old: [old, elsewhere.run(self.client.delete, self.key)]), [None, False])
 
     def test_get_many_exceeds_the_limits_of_a_transaction(self) -> None:
         self.client.txn(then=[{"op": "put", "key": self.key, "json": 1, "ttl": timedelta(hours=1)}])

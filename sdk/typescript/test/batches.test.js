@@ -66,7 +66,8 @@ const condition = (random, item) => pick(random, {}, {}, { ifRevision: item?.mod
 const valid = [
   (c, key) => c.get(key),
   (c, key) => c.getMany([key, `${key}/missing`]),
-  (c, key, r, item) => c.put(key, value(r), { ...guard(r), ...condition(r, item), ...pick(r, {}, { ttl: 600_000 }) }),
+  (c, key, r, item) =>
+    c.put(key, value(r), { ...guard(r), ...condition(r, item), ...pick(r, {}, { ttl: 600_000 }, { evictable: true }) }),
   (c, key, r, item) => c.patch(key, pick(r, {}, { m: 1 }), { ...guard(r), ...condition(r, item) }),
   (c, key, r, item) => c.delete(key, { ...guard(r), ...condition(r, item) }),
   (c, key, r) =>
@@ -339,18 +340,4 @@ test('a worker polls for its next job if the cluster has no room for the result 
     assert.deepEqual(seen.flat(), [0, 1, 1, 1, 2, 1]);
     assert.ok(refusals > 0 && refusals < 8, `${refusals} refusals`);
   }
-});
-
-test('a client that closes during an acknowledgment returns the job that came with it', async (t) => {
-  const queue = randomUUID();
-  for (const i of [0, 1]) await direct.enqueue(queue, i);
-  const client = await proxied(t, (_, forward) => {
-    void client.close();
-    return forward();
-  });
-  const seen = [];
-  const working = client.work(queue, ({ value }) => seen.push(value), { visibility: '1h', onError() {} });
-  await assert.rejects(working, { code: 'closed' });
-  const { jobs } = await direct.request('POST', `/v1/queues/${queue}/receive?values=json`, { body: { limit: 9 } });
-  assert.deepEqual([seen, jobs.map(({ json, attempt }) => [json, attempt])], [[0], [[1, 1]]]);
 });

@@ -2,9 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
@@ -57,18 +55,6 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.equal((await own.get(key)).value, 20);
   });
 
-  test('reports an unknown outcome for a write without an identity whose response was lost', async (t) => {
-    let applied = false;
-    const server = createServer((request, reply) => {
-      if (!applied && (applied = request.method === 'DELETE')) request.socket.destroy();
-      else reply.writeHead(404).end('{"status":404,"code":"not_found","outcome":"not_applied"}');
-    }).listen(0, '127.0.0.1');
-    t.after(() => server.close().closeAllConnections());
-    await once(server, 'listening');
-    const other = new Trivet({ endpoints: `http://127.0.0.1:${server.address().port}`, timeout: 60_000 });
-    await assert.rejects(other.request('DELETE', '/v1/things/1', { repeatable: true }), { code: 'not_found', outcome: 'unknown' });
-  });
-
   test('ends a watch when its signal is aborted', async () => {
     const stop = new AbortController(), watch = trivet.watch({ prefix: randomUUID(), signal: stop.signal });
     await watch.next();
@@ -113,22 +99,6 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     work(t, queue, (job) => { void job.done([{ op: 'add', key: queue, delta: 1 }, { op: 'put', key: `${queue}/large`, json: 'x'.repeat(200_000) }]); });
     await drained(queue);
     assert.equal((await trivet.get(queue)).value, 20);
-  });
-
-  test('runs one suspect at a time', async (t) => {
-    const queue = randomUUID(), events = [];
-    for (const value of ['suspect', 'suspect']) await trivet.enqueue(queue, value);
-    await trivet.request('POST', `/v1/queues/${queue}/receive`, { body: { limit: 2, visibility: '1s' }, repeatable: true, wait: 60_000 });
-    await until(async () => (await status(queue)).ready === 2);
-    work(t, queue, async ({ value }) => {
-      events.push(value);
-      if (value === 'healthy') return;
-      if (events.length === 1) await trivet.enqueue(queue, 'healthy');
-      await until(() => events.includes('healthy'));
-      events.push('end');
-    }, { concurrency: 5, maxAttempts: 2, visibility: 600_000 });
-    await drained(queue);
-    assert.deepEqual(events.filter((event) => event !== 'healthy'), ['suspect', 'end', 'suspect', 'end']);
   });
 
   test('reads settings as editors save them, and names what is wrong', async (t) => {

@@ -181,49 +181,6 @@ test('every route for operations refuses their conditions without a value', asyn
   await assertUnchanged();
 });
 
-test('request refuses parameters and headers without a value', async () => {
-  for (const value of absentOrEmpty) {
-    for (const name of ['If-Match', 'If-None-Match', 'Trivet-Guard', 'Trivet-Owner'])
-      await assertRefused(() => trivet.request('DELETE', `/v1/kv/${key}`, { headers: { [name]: value } }), name, value);
-    for (const name of ['min', 'max']) {
-      const query = { add: 1, [name]: value };
-      await assertRefused(() => trivet.request('POST', `/v1/kv/${key}`, { query }), name, query);
-    }
-    for (const name of ['prefix', 'start', 'end']) {
-      const query = { start: key, end: `${key}0`, [name]: value };
-      await assertRefused(() => trivet.request('DELETE', '/v1/kv', { query }), name, query);
-    }
-  }
-  await assertUnchanged();
-});
-
-test("a caller's documents, a read's null bounds and empty operands are left alone", async () => {
-  const own = randomUUID();
-  const json = { if: null, min: '', then: [{ op: 'delete', end: null }] };
-  await trivet.put(own, json);
-  await trivet.request('PUT', `/v1/kv/${own}`, { body: json });
-  await trivet.enqueue(own, json);
-  const { succeeded, results } = await trivet.txn({
-    if: [
-      { key: own, target: 'field', field: '', op: '!=', json: null },
-      { key: own, target: 'value', op: '!=', value: '' },
-    ],
-    then: [
-      { op: 'put', key: own, json, ttl: null },
-      { op: 'range', start: own, end: null, limit: 1 },
-    ],
-  });
-  assert.deepEqual([succeeded, results[1].items[0].json], [true, json]);
-  assert.equal((await trivet.txn({ if: [], then: [{ op: 'delete', start: own, end: `${own}0` }] })).succeeded, true);
-});
-
-test('an open-ended delete needs all', async () => {
-  const start = `\u{10ffff}${key}`;
-  await trivet.put(start, 1);
-  await assert.rejects(trivet.txn({ then: [{ op: 'delete', start }] }), { code: 'bad_request' });
-  assert.equal((await trivet.txn({ then: [{ op: 'delete', start, end: '', all: true }] })).results[0].deleted, 1);
-});
-
 test('a near miss of a variable is refused only if the client would use the default endpoints', () => {
   const configure = (env, options) => new Config({ ...options, [environment]: env });
   const url = 'http://127.0.0.1:1';

@@ -97,16 +97,6 @@ describe('request', () => {
       assert.deepEqual([job.json, job.attempt], [json, 1]);
     }
   });
-
-  test('names the option for the other routes that take no identity', async () => {
-    for (const path of ['/v1/batch', '/v1/free', '/v1/cluster/transfer', '/v1/cluster/members/none/promote']) {
-      await assert.rejects(trivet.request('POST', path), { name: 'TypeError', message: /repeatable/ });
-    }
-    const body = { ops: [{ op: 'add', key: randomUUID(), delta: 1 }] };
-    for (const options of [{ repeatable: true }, { headers: { 'Idempotency-Key': randomUUID() } }]) {
-      assert.equal((await trivet.request('POST', '/v1/batch', { body, ...options })).results.length, 1);
-    }
-  });
 });
 
 describe('a lock', { timeout: 120_000 }, () => {

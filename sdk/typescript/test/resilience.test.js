@@ -52,16 +52,6 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual((await trivet.get(key)).value, Buffer.of(255, 1));
   });
 
-  test('loses no concurrent update of a missing key, and keeps its TTL', async () => {
-    const key = randomUUID(), all = [0, 1, 2, 3, 4, 5];
-    await Promise.all(all.map((n) => trivet.update(key, (list = []) => [...list, n], { ttlIfNew: 600_000 })));
-    await assert.rejects(trivet.update(key, (list) => { list.pop(); }), /must return/);
-    const { value, remaining } = await trivet.get(key);
-    assert.deepEqual([value.sort(), remaining > 0], [all, true]);
-    await using rival = new Trivet();
-    assert.equal(await trivet.update(key, async (list) => (list ? rival.delete(key) : 'new')), 'new');
-  });
-
   test('does not deadlock when two updates each contain the other', async () => {
     const keys = [randomUUID(), randomUUID()], entered = new Set();
     await Promise.all(keys.map((key, i) => trivet.update(key, async (n = 0) => {

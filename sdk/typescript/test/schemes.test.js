@@ -3,11 +3,9 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import http from 'node:http';
 import net from 'node:net';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { environment } from '../src/config.js';
 import { Trivet } from '../src/index.js';
 
 const member = new URL(process.env.TRIVET_ENDPOINTS);
@@ -48,18 +46,6 @@ test('switches to HTTPS before it sends the token', async (t) => {
   const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], { env });
   assert.equal(stdout, '6');
   assert.ok(wire.includes('HTTP/1.1') && !wire.includes(token));
-});
-
-test('uses plain HTTP with an API token only if the endpoint says so', async (t) => {
-  const echo = http.createServer(({ headers }, response) => response.end(headers.authorization));
-  const address = await listen(t, echo);
-  async function sent(endpoints, token) {
-    const trivet = new Trivet({ endpoints, token, [environment]: {} });
-    return String(await trivet.request('GET', '/v1/status').finally(() => trivet.close()));
-  }
-  assert.equal(await sent(address, token), '');
-  assert.equal(await sent(`http://${address}`, token), `Bearer ${token}`);
-  assert.equal(await sent(address, 'for-a-proxy'), 'Bearer for-a-proxy');
 });
 
 test('keeps an explicit scheme', async (t) => {

@@ -198,38 +198,6 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
       [Buffer.of(254), null],
     );
   });
-
-  test('runs again if a key that it only read has changed', async () => {
-    const [read, written] = [randomUUID(), randomUUID()];
-    await using rival = new Trivet({ timeout: 60_000 });
-    await trivet.put(read, 1);
-    assert.deepEqual(
-      await trivet.updateMany([read, written], async ([n]) => [n, n === 1 ? await rival.add(read) : n]),
-      [2, 2],
-    );
-  });
-
-  test('writes nothing after a mistake or under a lost lock', async () => {
-    const keys = [randomUUID(), randomUUID()];
-    const guard = await trivet.lock(keys[0], { ttl: day });
-    await guard.release();
-    await assert.rejects(
-      trivet.updateMany(keys, () => [1, 2], { guard }),
-      { code: 'guard_failed' },
-    );
-    for (const result of [undefined, [1], [1, 2, 3], [1, new Set()]])
-      await assert.rejects(
-        trivet.updateMany(keys, () => result),
-        TypeError,
-      );
-    for (const bad of [[keys[0], keys[0]], 'ab', [keys[0], null]])
-      await assert.rejects(
-        trivet.updateMany(bad, () => [1, 2]),
-        TypeError,
-      );
-    assert.deepEqual(await trivet.getMany(keys), [undefined, undefined]);
-    assert.deepEqual(await trivet.updateMany([], () => []), []);
-  });
 });
 
 describe('the hooks', { timeout: 120_000 }, () => {

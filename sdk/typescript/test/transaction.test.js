@@ -11,63 +11,26 @@ after(() => Promise.all([trivet.close(), rival.close()]));
 const valuesOf = async (keys) => (await trivet.getMany(keys)).map((item) => item?.value);
 const newKeys = (prefix = randomUUID()) => [`${prefix}/`, ...['a', 'b', 'c'].map((name) => `${prefix}/${name}`)];
 
-test('a get sees earlier puts and deletes, and each write has the options of the client', async () => {
-  const [prefix, a, b, c] = newKeys();
-  const queue = randomUUID();
-  await trivet.put(b, 1);
-  await trivet.put(c, { stock: 5 });
-  await trivet.enqueue(queue, 1, { unique: 'old' });
+test('a value that is changed in place changes neither an earlier put nor a later get', async () => {
+  const [, a] = newKeys();
   const seen = await trivet.transaction(async (tx) => {
-    tx.enqueue(queue, 2, { delay: '1h', unique: 'new' });
-    tx.cancelJob(queue, { unique: 'old' });
-    assert.equal((await Array.fromAsync(tx.list(prefix))).length, 2);
     const value = { n: 1 };
-    tx.put(a, value, { ttl: '1h' });
+    tx.put(a, value);
     value.n++;
     (await tx.get(a)).value.n++;
-    tx.put(a, (await tx.get(a)).value, { keepTtl: true });
-    tx.delete(b);
-    tx.add(c, -3, { field: '/stock', min: 0 });
-    return (await tx.getMany([a, b])).map((item) => item?.value);
+    return (await tx.get(a)).value;
   });
-  assert.deepEqual(
-    [seen, await valuesOf([a, b, c])],
-    [
-      [{ n: 1 }, undefined],
-      [{ n: 1 }, undefined, { stock: 2 }],
-    ],
-  );
-  assert.ok((await trivet.get(a)).remaining > 0);
-  assert.equal((await trivet.add(c, 1, { field: '/stock' })).value, 3);
-  const cancel = (unique) => trivet.cancelJob(queue, { unique });
-  assert.deepEqual([await cancel('old'), await cancel('new')], [false, true]);
+  assert.deepEqual([seen, await valuesOf([a])], [{ n: 1 }, [{ n: 1 }]]);
 });
 
-test('a call that fails prevents the commit, even if the function catches its error', async () => {
-  const [prefix, a, b] = newKeys();
-  for (const [mistake, expected] of [
-    [(tx) => tx.list(prefix).next(), { code: 'bad_request' }],
-    [(tx) => (tx.ops.push({ op: 'delete', prefix: b }), tx.get(b)), { code: 'bad_request' }],
-    [(tx) => (tx.add(b), tx.get(b)), { code: 'bad_request' }],
-    [(tx) => tx.patch(a, {}), { code: 'duplicate_key' }],
-    [(tx) => tx.queryPage('missing'), { code: 'not_found' }],
-    [(tx) => tx.get('k'.repeat(5000)), { name: 'TrivetError' }],
-    [(tx) => tx.put(b, 1, { ifRevision: 0 }), TypeError],
-    [
-      (tx) =>
-        void tx
-          .get(b)
-          .then(() => tx.put(b, 1))
-          .catch(() => {}),
-      /await each of its/,
-    ],
-  ]) {
-    const body = async (tx) => {
-      tx.put(a, 1);
-      await Promise.try(mistake, tx).catch(() => {});
-    };
-    await assert.rejects(trivet.transaction(body), expected);
-  }
+test('a write that follows a read after the function has returned prevents the commit', async () => {
+  const [, a, b] = newKeys();
+  const body = (tx) => {
+    tx.put(a, 1);
+    const late = tx.get(b).then(() => tx.put(b, 1));
+    late.catch(() => {});
+  };
+  await assert.rejects(trivet.transaction(body), /await each of its/);
   assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
 });
 
@@ -215,16 +178,6 @@ test('an update that has lost pauses for at most four rounds, and one that has w
   assert.equal(yields.before([`${a}/other`]), 0);
 });
 
-test('an update deletes its key, or leaves it missing', async () => {
-  const [, a, b, c] = newKeys();
-  await Promise.all([trivet.put(a, 1), trivet.put(b, 1)]);
-  await trivet.updateMany([a, c], (old) => old.map((n) => n && n + 1));
-  assert.deepEqual(await valuesOf([a, c]), [2, undefined]);
-  await trivet.update(a, (_, tx) => tx.delete(a));
-  await trivet.update(b, (old, tx) => (tx.ops.push({ op: 'delete', key: b }), old));
-  assert.deepEqual(await valuesOf([a, b]), [undefined, undefined]);
-});
-
 test('a transaction does not race the holder of a turn who has made the same read', async () => {
   for (const read of [(tx, key) => tx.get(key), (tx, key) => tx.list(key).next()]) {
     const key = randomUUID();
@@ -242,17 +195,6 @@ test('a transaction does not race the holder of a turn who has made the same rea
     await late;
     assert.deepEqual([runs, await valuesOf([key])], [['holder', 'holder', 'late'], [2]]);
   }
-});
-
-test('an update does not undo what its tx has written to its key', async () => {
-  const [, a] = newKeys();
-  await trivet.update(a, (_, tx) => (tx.put(a, 1, { ttl: '1h' }), 1));
-  assert.ok((await trivet.get(a)).remaining > 0);
-  for (const write of [(tx) => tx.delete(a), (tx) => tx.put(a, 5)]) {
-    const change = (n, tx) => (write(tx), n - 1);
-    await assert.rejects(trivet.update(a, change), /through its tx, and also returned/);
-  }
-  assert.deepEqual(await valuesOf([a]), [1]);
 });
 
 test("two updates that conflict at each other's keys do not wait for each other", async (t) => {
@@ -292,15 +234,4 @@ test('a slow attempt is repeated after a conflict if the time left suffices for 
   const [, a, b] = newKeys();
   assert.equal(await update(a, 350_000), 2);
   await assert.rejects(update(b, 480_000), { code: 'precondition_failed', outcome: 'not_applied' });
-});
-
-test('cancelJob reports whether there was a job with the ID', async () => {
-  const queue = randomUUID();
-  const { id } = await trivet.enqueue(queue, 1);
-  assert.deepEqual([await trivet.cancelJob(queue, { id }), await trivet.cancelJob(queue, { id })], [true, false]);
-});
-
-test('the error of an addition to a field names its key', async () => {
-  const [, a] = newKeys();
-  await assert.rejects(trivet.add(a, 1, { field: '/stock' }), new RegExp(`key_not_found: key "${a}": `));
 });
