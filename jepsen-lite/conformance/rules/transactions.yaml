@@ -143,6 +143,11 @@
     - *nothing
     - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.list: [$id/], returns: []}, {tx.query: [$id], returns: []}]}
 
+- rule: a write to a queue prevents only a later listing of that queue
+  steps:
+    - {transaction: [], function: [{tx.enqueue: [$id, 1]}, {tx.cancel_job: [$id], with: {unique: u}}, {tx.list: [$id/], returns: []}]}
+    - {transaction: [], function: [{tx.enqueue: [$id, 1]}, {tx.list: [queues/$id/], refused: earlier writes}], refused: earlier writes}
+
 - rule: a failed read prevents the commit, even if the function goes on
   steps:
     - {proxy: [{match: $id/secret, do: respond, status: 403, body: {code: permission_denied, status: 403, outcome: not_applied}}]}

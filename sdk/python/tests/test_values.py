@@ -60,6 +60,7 @@ class ValuesTest(unittest.TestCase):
 
     def test_reports_what_has_no_effect(self) -> None:
         self.assertFalse(self.client.txn(if_=[{"key": self.key, "target": "version", "op": ">", "number": 0}]))
+        self.assertTrue(self.client.txn())
         self.assertRaisesRegex(TypeError, "count", self.client.query, "index", count=True)
         with self.assertWarnsRegex(UserWarning, "client_key") as caught:
             Client(client_key="key")
