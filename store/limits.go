@@ -47,7 +47,8 @@ func (st *state) hasLimitSteps() bool {
 
 // appendLimitSteps appends the background steps that evict keys, and those that count keys for a new quota.
 func (a *applier) appendLimitSteps(steps []step) []step {
-	if a.hasExcess() {
+	sweepsApart := a.Settings.Level < levels.LRU
+	if a.hasExcess() || !sweepsApart && a.limits.childQuotas.deepestUnswept() != nil {
 		steps = append(steps, a.evictExcess)
 	}
 	for i := range a.limits.quotas {
@@ -59,7 +60,7 @@ func (a *applier) appendLimitSteps(steps []step) []step {
 		if q.Counting() {
 			steps = append(steps, func(until uint64) { a.countChildren(q, until) })
 		}
-		if q.unswept != "" {
+		if sweepsApart && q.unswept != "" {
 			steps = append(steps, func(until uint64) { a.sweepChildren(q, until) })
 		}
 	}

@@ -42,6 +42,8 @@ type childQuota struct {
 	// heapBytes is the memory of usage.
 	heapBytes uint64
 	overrides btrees.COW[string, uint64]
+	// overridden has the evictable keys whose innermost override is one of these. A View must not use it.
+	overridden evictGroup
 	// checksum is the sum of each child's bytes times the hash of its prefix. It is linear, so that the pieces of a
 	// snapshot can be verified separately. overridesSum is the sum of overrideHash.
 	checksum, overridesSum uint64
@@ -134,6 +136,7 @@ func (a *applier) chargeQuotas(key string, from, to *keyindex.Version) {
 		if q.counts(key) {
 			a.meter(childWork)
 			a.limits.addToChild(q, key, liveBytes(key, to)-liveBytes(key, from), evictableBytes(key, to)-evictableBytes(key, from))
+			a.store.tracker.childGrew(q, key, beyond(liveBytes(key, to), liveBytes(key, from)), a.revision+1)
 		}
 	}
 }
@@ -235,6 +238,7 @@ func (a *applier) addChildQuota(i int, c *trivetpb.QuotaSet) *trivetpb.Problem {
 	}
 	for _, prefix := range btrees.Of(q.overrides.Map).Keys() {
 		a.indexes.forgetEntries(prefix)
+		a.limits.regroup(q, prefix)
 	}
 	a.limits.quotas, a.limits.childQuotas = others, slices.Insert(a.limits.childQuotas, i, q)
 	a.limits.recountShared()
@@ -256,6 +260,8 @@ func (a *applier) setOverride(q *childQuota, c *trivetpb.QuotaSet) *trivetpb.Pro
 	}
 	a.meter(keyWork)
 	q.override(prefix, c.LimitBytes)
+	a.limits.regroup(q, prefix)
+	a.limits.recountShared()
 	a.limits.dropIfUnused(q)
 	return nil
 }

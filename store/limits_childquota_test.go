@@ -221,7 +221,7 @@ func TestAFullChildAffectsNoOther(t *testing.T) {
 	}
 }
 
-func TestOnlyAQuotaForTheTotalLiftsTheShare(t *testing.T) {
+func TestADefaultForEachChildDoesNotLiftTheShare(t *testing.T) {
 	const quota = 8000
 	for _, format := range []string{"t/%02d", "t/%02d/k"} { // in no child, and in many
 		s := storeWithQuota(t, quota)

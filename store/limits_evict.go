@@ -2,6 +2,7 @@ package store
 
 import (
 	"slices"
+	"strings"
 
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/agetree"
@@ -11,8 +12,8 @@ import (
 	"trivet/store/internal/levels"
 )
 
-// Three limits evict keys: a prefix quota, the store's quota, and the share of the store's quota for the
-// evictable keys that are under no prefix quota.
+// Three kinds of limit evict keys: the quota of a prefix or a child, the store's quota, and the share of the store's
+// quota for the evictable keys that have no quota of their own (inShare).
 //
 // A key operation that exceeds a limit evicts in its own revision, so a refusal also undoes the evictions. It
 // evicts no more than it adds, which keeps its work in proportion to its size. Background work evicts any other
@@ -34,17 +35,21 @@ const (
 type scope struct {
 	ranges        []agetree.Range
 	ttls, entries bool
+	// mainOnly excludes the keys under overrides.
+	mainOnly bool
 }
 
 var storeScope = scope{ranges: []agetree.Range{{}}, ttls: true, entries: true}
 
-func (room *limitRoom) shareScope() scope { return scope{ranges: room.quotas.uncovered(), ttls: true} }
+func (st *state) shareScope() scope {
+	return scope{ranges: st.limits.quotas.uncovered(), ttls: true, mainOnly: st.Settings.Level >= levels.LRU}
+}
 
 func (q *PrefixQuota) scope() scope {
 	return scope{ranges: []agetree.Range{q.keys()}, entries: q.Indexes}
 }
 
-// shareLimit returns the limit of the evictable keys that are under no prefix quota.
+// shareLimit returns the limit of the share.
 func (st *state) shareLimit() uint64 {
 	if quota := st.quota(st.totals); quota != 0 {
 		return quota / evictableShare
@@ -54,10 +59,11 @@ func (st *state) shareLimit() uint64 {
 
 // shareExcess returns by how much the share is exceeded.
 func (st *state) shareExcess() uint64 {
-	if st.limits.evictables.shared.Bytes == 0 {
+	size := st.shareSize()
+	if size.Bytes == 0 {
 		return 0
 	}
-	return beyond(st.chargeFor(st.limits.evictables.shared), st.shareLimit())
+	return beyond(st.chargeFor(size), st.shareLimit())
 }
 
 // storeExcess returns by how much the store's quota is exceeded.
@@ -76,7 +82,7 @@ func (a *applier) fitShare() *trivetpb.Problem {
 	}
 	var added, removed agetree.Size
 	for c := range a.keys.changesFrom(a.mark) {
-		if key := c.chain.Key(); !a.limits.covered(key) {
+		if key := c.chain.Key(); a.inShare(key) {
 			if c.v.Evictable() {
 				added = added.Plus(evictableSize(key, c.v))
 			}
@@ -89,7 +95,7 @@ func (a *applier) fitShare() *trivetpb.Problem {
 	if needed == 0 {
 		return nil
 	}
-	freed, p := a.evict(a.limits.shareScope(), needed, ledger.Never)
+	freed, p := a.evict(a.shareScope(), needed, ledger.Never)
 	if p != nil || freed >= needed || a.shareExcess() == 0 {
 		return p
 	}
@@ -97,6 +103,15 @@ func (a *applier) fitShare() *trivetpb.Problem {
 		a.chargeFor(added), a.shareLimit())
 	p.Limit = a.shareLimit()
 	return p
+}
+
+// exceededWithin returns the innermost prefix quota inside a child that the command exceeds, or nil. Below levels.LRU,
+// the child can precede such a quota if the command also exceeds an unrelated one.
+func (a *applier) exceededWithin(op *trivetpb.Op, child *PrefixQuota) *PrefixQuota {
+	if a.Settings.Level < levels.LRU {
+		return nil
+	}
+	return a.firstQuota(func(q *PrefixQuota) bool { return strings.HasPrefix(q.Prefix, child.Prefix) && a.exceeds(op, q) })
 }
 
 // evictForPrefix makes room for a command that has exceeded a prefix quota, and reports whether it evicted any key.
@@ -126,13 +141,35 @@ func (st *state) hasExcess() bool {
 
 func (q PrefixQuota) hasExcess() bool { return q.UsedBytes > q.LimitBytes && q.EvictableBytes > 0 }
 
-// evictExcess is the background step that evicts for the first limit that is exceeded. The store's quota comes
-// last, because meeting the others may be enough.
+// depth orders the limits for background work. A prefix quota is inside a child of a child quota only if it is
+// deeper than that child quota, and contains one only if it is not.
+func depth(prefix string) int { return strings.Count(prefix, "/") }
+
+// deepestUnswept returns the deepest child quota whose children may have an excess, or nil.
+func (all childQuotas) deepestUnswept() (deepest *childQuota) {
+	for _, q := range all {
+		if q.unswept != "" && (deepest == nil || depth(q.Prefix) > depth(deepest.Prefix)) {
+			deepest = q
+		}
+	}
+	return deepest
+}
+
+// evictExcess is the background step that evicts for the innermost limit that is exceeded, because meeting it may be
+// enough for those around it. Below levels.LRU, the children are swept by steps of their own.
 func (a *applier) evictExcess(until uint64) {
-	if q := a.firstQuota((*PrefixQuota).hasExcess); q != nil {
+	isNext := (*PrefixQuota).hasExcess
+	if each := a.limits.childQuotas.deepestUnswept(); each != nil && a.Settings.Level >= levels.LRU {
+		isNext = func(q *PrefixQuota) bool { return q.hasExcess() && depth(q.Prefix) > depth(each.Prefix) }
+		if a.firstQuota(isNext) == nil {
+			a.sweepChildren(each, until)
+			return
+		}
+	}
+	if q := a.firstQuota(isNext); q != nil {
 		_, _ = a.evict(q.scope(), q.UsedBytes-q.LimitBytes, until)
 	} else if excess := a.shareExcess(); excess > 0 {
-		_, _ = a.evict(a.limits.shareScope(), excess, until)
+		_, _ = a.evict(a.shareScope(), excess, until)
 	} else {
 		_, _ = a.evict(storeScope, a.storeExcess(a.totals), until)
 	}

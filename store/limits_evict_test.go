@@ -30,11 +30,7 @@ func sizedPut(key string, bytes int) *trivetpb.Op {
 	return putOp(key, strings.Repeat("x", bytes-len(key)-itemOverheadBytes))
 }
 
-func storeWithQuota(t testing.TB, quota uint64) *Store {
-	s := New()
-	apply(t, s, settingsEntry(&trivetpb.Settings{Level: Level, QuotaBytes: quota}))
-	return s
-}
+func storeWithQuota(t testing.TB, quota uint64) *Store { return storeWithQuotaAt(t, Level, quota) }
 
 func liveItems(s *Store) map[string]Item {
 	v, _ := s.View(0) // the current revision is always available
@@ -57,15 +53,25 @@ func settleEvictions(t testing.TB, s *Store) (steps int) {
 
 // requireEvictablesSound recomputes the totals of evictable keys, and checks that only such keys were evicted.
 func requireEvictablesSound(t require.TestingT, st *state) {
-	var all, shared agetree.Size
-	var classes [sizeClasses]agetree.Size
+	var all, shared, overridden agetree.Size
+	main := &st.limits.evictables.main
+	groups := map[*evictGroup]*[sizeClasses]agetree.Size{main: {}}
+	for _, q := range st.limits.childQuotas {
+		groups[&q.overridden] = new([sizeClasses]agetree.Size)
+	}
 	count, underQuota := 0, make([]uint64, len(st.limits.quotas))
 	st.keys.tree.Scan(func(c *keyindex.Chain) bool {
 		if v := c.Newest(); v.Evictable() {
 			size := evictableSize(c.Key(), v)
-			count, all, classes[sizeClass(size.Bytes)] = count+1, all.Plus(size), classes[sizeClass(size.Bytes)].Plus(size)
-			if !st.limits.covered(c.Key()) {
+			group := st.limits.groupOf(c.Key())
+			class := &groups[group][sizeClass(size.Bytes)]
+			count, all, *class = count+1, all.Plus(size), class.Plus(size)
+			switch {
+			case st.limits.covered(c.Key()):
+			case group == main:
 				shared = shared.Plus(size)
+			default:
+				overridden = overridden.Plus(size)
 			}
 			for i := range st.limits.quotas {
 				underQuota[i] += size.Bytes * cast.Bit(st.limits.quotas[i].counts(c.Key()))
@@ -75,9 +81,14 @@ func requireEvictablesSound(t require.TestingT, st *state) {
 		}
 		return true
 	})
-	require.Equal(t, []any{count, all, shared}, []any{st.totals.evictables, st.limits.evictables.all, st.limits.evictables.shared})
-	for class, size := range classes {
-		require.Equal(t, size, st.limits.evictables.classes[class].Size(agetree.Range{}))
+	e := &st.limits.evictables
+	require.Equal(t, []any{count, all, shared, overridden}, []any{st.totals.evictables, e.all, e.shared, e.overridden})
+	for group, classes := range groups {
+		for class, size := range classes {
+			if got := group[class].Size(agetree.Range{}); got != size {
+				require.Equal(t, size, got)
+			}
+		}
 	}
 	require.Equal(t, st.limits.lastReads.Len(), st.totals.lastReads)
 	btrees.Of(st.limits.lastReads.Map).Scan(func(key string, revision uint64) bool {
@@ -249,9 +260,9 @@ func TestTheMarkNeedsItsLevelAndAKeyThatNoQueueOrPoolOwns(t *testing.T) {
 	}
 }
 
-func TestAFloodOfPagesEvictsNoSmallEntryAndBlocksNoWrite(t *testing.T) {
+func TestAFloodOfPagesEvictsNoSmallEntryAndBlocksNoWriteAtLevel13(t *testing.T) {
 	const quota, throttles, pages = 4 << 20, 500, 1000
-	s := storeWithQuota(t, quota)
+	s := storeWithQuotaAt(t, levels.LRU-1, quota)
 	for i := range throttles {
 		do(t, s, marked(sizedPut(fmt.Sprint("cache/throttle/", i), 300)))
 	}

@@ -8,9 +8,11 @@ import (
 	"trivet/internal/prefix"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/agetree"
+	"trivet/store/internal/btrees"
 	"trivet/store/internal/cast"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/ledger"
+	"trivet/store/internal/levels"
 	"trivet/store/internal/pools"
 )
 
@@ -24,11 +26,81 @@ const sizeClasses = 8
 // sizeClass returns the class of an item, which has more than itemOverheadBytes.
 func sizeClass(bytes uint64) int { return min((bits.Len64(bytes)-7)/2, sizeClasses-1) }
 
+// evictGroup orders a set of evictable keys. It has a tree for each size class, which only the rules below
+// levels.LRU tell apart.
+type evictGroup [sizeClasses]agetree.Tree
+
+func (g *evictGroup) treeFor(bytes uint64) *agetree.Tree { return &g[sizeClass(bytes)] }
+
+func (g *evictGroup) size(ranges ...agetree.Range) (size agetree.Size) {
+	for i := range g {
+		for _, r := range ranges {
+			size = size.Plus(g[i].Size(r))
+		}
+	}
+	return size
+}
+
+// move moves the keys under a prefix to another group. At most one of the two may have such keys.
+func (g *evictGroup) move(prefix string, to *evictGroup) {
+	keys := (&PrefixQuota{Prefix: prefix}).keys()
+	for i := range g {
+		g[i].Move(keys, &to[i])
+	}
+}
+
 // evictables holds the live evictable keys.
+//
+// A key under an override is in the group of the innermost child quota that has an override for it, and any other
+// key is in the main group. The share thus finds its keys without visiting the overrides, and a change of an
+// override moves one range between two groups.
 type evictables struct {
-	classes [sizeClasses]agetree.Tree
-	// all is their size, and shared that of those under no prefix quota.
-	all, shared agetree.Size
+	main evictGroup
+	// all is the size of all groups. Of the keys under no prefix quota, shared is the size of those in the main group,
+	// and overridden that of the others.
+	all, shared, overridden agetree.Size
+}
+
+// groupOf returns the group that holds a key if it is evictable.
+func (room *limitRoom) groupOf(key string) *evictGroup {
+	for _, q := range slices.Backward(room.childQuotas) {
+		if q.overrides.Len() > 0 && strings.HasPrefix(key, q.Prefix) {
+			if _, ok := q.overrides.Get(q.childOf(key)); ok {
+				return &q.overridden
+			}
+		}
+	}
+	return &room.evictables.main
+}
+
+// regroup moves the keys of a child whose override was set or removed. recountShared must follow.
+func (room *limitRoom) regroup(q *childQuota, child string) {
+	outer := room.groupOf(q.Prefix)
+	if _, ok := q.overrides.Get(child); ok {
+		outer.move(child, &q.overridden)
+	} else {
+		q.overridden.move(child, outer)
+	}
+}
+
+// groupLoaded ends the loading of a snapshot, which has put all keys into the main group.
+func (room *limitRoom) groupLoaded() {
+	for _, q := range room.childQuotas { // outer ones come first
+		btrees.Of(q.overrides.Map).Scan(func(child string, _ uint64) bool {
+			room.regroup(q, child)
+			return true
+		})
+	}
+	room.recountShared()
+}
+
+// sizeIn returns the size of the evictable keys of all groups in the ranges.
+func (room *limitRoom) sizeIn(ranges ...agetree.Range) agetree.Size {
+	size := room.evictables.main.size(ranges...)
+	for _, q := range room.childQuotas {
+		size = size.Plus(q.overridden.size(ranges...))
+	}
+	return size
 }
 
 func evictableSize(key string, v *keyindex.Version) agetree.Size {
@@ -51,40 +123,59 @@ func (a *applier) trackEvictable(c *keyindex.Chain, from, to *keyindex.Version) 
 	}
 	if to.Evictable() {
 		a.meter(evictableWork)
-		a.addEvictable(c, to, lastUse(c.Key(), to, a.limits.lastReads.Map)) // an undo restores the last read
+		a.addEvictable(a.limits.groupOf(c.Key()), c, to, lastUse(c.Key(), to, a.limits.lastReads.Map)) // an undo restores the last read
 	}
 	a.store.tracker.turnoverBytes += beyond(evictableBytes(c.Key(), to), evictableBytes(c.Key(), from))
 }
 
-func (st *state) addEvictable(c *keyindex.Chain, v *keyindex.Version, lastUse uint64) {
+func (st *state) addEvictable(g *evictGroup, c *keyindex.Chain, v *keyindex.Version, lastUse uint64) {
 	e, size := &st.limits.evictables, evictableSize(c.Key(), v)
-	e.classes[sizeClass(size.Bytes)].Insert(c, lastUse, size)
+	g.treeFor(size.Bytes).Insert(c, lastUse, size)
 	e.all = e.all.Plus(size)
-	if !st.limits.covered(c.Key()) {
-		e.shared = e.shared.Plus(size)
+	if total := e.uncoveredOf(g); !st.limits.covered(c.Key()) {
+		*total = total.Plus(size)
 	}
 	st.totals.evictables++
 }
 
 func (st *state) removeEvictable(key string, v *keyindex.Version) {
-	e, size := &st.limits.evictables, evictableSize(key, v)
-	e.classes[sizeClass(size.Bytes)].Delete(key)
+	e, g, size := &st.limits.evictables, st.limits.groupOf(key), evictableSize(key, v)
+	g.treeFor(size.Bytes).Delete(key)
 	e.all = e.all.Minus(size)
-	if !st.limits.covered(key) {
-		e.shared = e.shared.Minus(size)
+	if total := e.uncoveredOf(g); !st.limits.covered(key) {
+		*total = total.Minus(size)
 	}
 	st.totals.evictables--
 }
 
-// recountShared must follow every change to the set of prefixes with a quota.
-func (room *limitRoom) recountShared() {
-	e := &room.evictables
-	e.shared = agetree.Size{}
-	for _, r := range room.quotas.uncovered() {
-		for i := range e.classes {
-			e.shared = e.shared.Plus(e.classes[i].Size(r))
-		}
+// uncoveredOf returns the total that counts a group's keys under no prefix quota.
+func (e *evictables) uncoveredOf(g *evictGroup) *agetree.Size {
+	if g == &e.main {
+		return &e.shared
 	}
+	return &e.overridden
+}
+
+// recountShared must follow every change to the set of prefixes with a quota or an override.
+func (room *limitRoom) recountShared() {
+	e, ranges := &room.evictables, room.quotas.uncovered()
+	e.shared = e.main.size(ranges...)
+	e.overridden = room.sizeIn(ranges...).Minus(e.shared)
+}
+
+// shareSize returns the size of the keys that count toward the share.
+func (st *state) shareSize() agetree.Size {
+	e := &st.limits.evictables
+	if st.Settings.Level < levels.LRU {
+		return e.shared.Plus(e.overridden)
+	}
+	return e.shared
+}
+
+// inShare reports whether a key counts toward the share if it is evictable. The default limit of a child quota does
+// not take it out, because that limits neither the number of children nor the keys that are in none.
+func (st *state) inShare(key string) bool {
+	return !st.limits.covered(key) && (st.Settings.Level < levels.LRU || st.limits.groupOf(key) == &st.limits.evictables.main)
 }
 
 // chargeFor returns what evictable keys of that size count toward the store's quota, apart from their index entries.
@@ -105,8 +196,7 @@ func (st *state) unevictable() uint64 {
 // beyond returns by how much used exceeds limit, or 0.
 func beyond(used, limit uint64) uint64 { return used - min(used, limit) }
 
-// covered reports whether the key is under a prefix quota. A child quota does not count, because it limits neither
-// the number of children nor the keys that are in none.
+// covered reports whether the key is under a prefix quota. Child quotas and their overrides do not count.
 func (room *limitRoom) covered(key string) bool {
 	return slices.ContainsFunc(room.quotas, func(q PrefixQuota) bool { return strings.HasPrefix(key, q.Prefix) })
 }

@@ -14,13 +14,13 @@ import (
 const rangesPerWork = 8
 
 // evictFromLargestClass is evict below levels.Reads. Its victim is the oldest write of the size class that holds the
-// most bytes.
+// most bytes. That level has no overrides, so all keys are in the main group.
 func (a *applier) evictFromLargestClass(in scope, needed, until uint64) (uint64, *trivetpb.Problem) {
 	ranges := in.ranges
 	var held [sizeClasses]uint64
 	for class := range held {
 		for _, r := range ranges {
-			held[class] += a.limits.evictables.classes[class].Size(r).Bytes
+			held[class] += a.limits.evictables.main[class].Size(r).Bytes
 		}
 	}
 	a.meter(uint64(len(ranges)) * rangeWork)
@@ -78,5 +78,5 @@ func (a *applier) nextVictim(class int, ranges []agetree.Range, candidates []*ke
 // oldestEvictable returns the oldest write of a class in a range, or nil.
 func (a *applier) oldestEvictable(class int, r agetree.Range) *keyindex.Chain {
 	a.meter(rangeWork)
-	return a.limits.evictables.classes[class].Oldest(r)
+	return a.limits.evictables.main[class].Oldest(r)
 }

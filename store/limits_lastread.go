@@ -57,7 +57,7 @@ func (a *applier) readReport(report *trivetpb.ReadReport) *trivetpb.Problem {
 			a.totals.removeLastRead(key, before)
 			a.totals.addLastRead(key, a.revision)
 			a.limits.lastReads.Set(key, a.revision)
-			a.limits.evictables.classes[sizeClass(itemBytes(key, v))].SetRevision(key, a.revision)
+			a.limits.groupOf(key).treeFor(itemBytes(key, v)).SetRevision(key, a.revision)
 		}
 	}
 	return nil
@@ -79,9 +79,10 @@ func (a *applier) forgetReads() {
 	}
 }
 
-// loadEvictable adds an evictable key of a snapshot, with its last read or 0. Keys must be added in order.
+// loadEvictable adds an evictable key of a snapshot, with its last read or 0. Keys must be added in order, and
+// groupLoaded must follow.
 func (st *state) loadEvictable(c *keyindex.Chain, lastRead uint64) {
-	st.addEvictable(c, c.Newest(), max(c.Newest().Mod, lastRead))
+	st.addEvictable(&st.limits.evictables.main, c, c.Newest(), max(c.Newest().Mod, lastRead))
 	if lastRead != 0 {
 		btrees.Of(st.limits.lastReads.Map).Load(c.Key(), lastRead)
 		st.totals.addLastRead(c.Key(), lastRead)

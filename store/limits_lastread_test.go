@@ -71,7 +71,7 @@ func TestASnapshotCopiesNoPieceWhoseLastReadsHaveChanged(t *testing.T) {
 }
 
 func TestSizeTimesAgeDoesNotOverflowAfterARevisionJump(t *testing.T) {
-	s := storeAt(t, Level)
+	s := storeAt(t, levels.LRU-1)
 	fine(t, s, 0, quotaCommand("a/", 5000), opCommand(marked(sizedPut("a/large", 4096))), opCommand(marked(sizedPut("a/small", 200))))
 	fine(t, s, 0, &trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: maxBackupRevision}}})
 	for range 10 {

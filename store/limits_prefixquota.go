@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -196,7 +197,7 @@ func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	q := a.firstQuota(func(q *PrefixQuota) bool { return a.exceeds(op, q) })
 	if len(a.limits.grownChildren) > 0 {
 		if child := a.exceededChild(op); child != nil && (q == nil || len(child.Prefix) > len(q.Prefix)) {
-			return child
+			return cmp.Or(a.exceededWithin(op, child), child)
 		}
 	}
 	return q

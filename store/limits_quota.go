@@ -78,11 +78,15 @@ func (st *state) retryAllowance(t totals) uint64 {
 // charged returns the bytes that count toward the quota.
 func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowance(t) }
 
-// overQuotas checks the quotas of the prefixes and of the store. A transaction may fit only once the index
-// entries of the keys that it deleted are removed. They are removed in doubling steps until it fits, so the
-// time is proportional to what the transaction adds. After that, evictable keys give way (limits_evict.go).
+// overQuotas checks the limits from the innermost: the quotas of prefixes and children, the share, and the store's
+// quota. Below levels.LRU, the share comes first.
+//
+// A transaction may fit only once the index entries of the keys that it deleted are removed. They are removed in
+// doubling steps until it fits, so the time is proportional to what the transaction adds. After that, evictable keys
+// give way (limits_evict.go).
 func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
-	if a.totals.evictables > 0 {
+	shareIsFirst := a.Settings.Level < levels.LRU
+	if shareIsFirst {
 		if p := a.fitShare(); p != nil {
 			return p
 		}
@@ -95,7 +99,14 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 			if evicted, refusal := a.evictForPrefix(q); !evicted {
 				return cmp.Or(refusal, a.deferIfOverdue(q.Prefix, a.overPrefixQuota(q)))
 			}
-		} else if p := a.overQuota(op); p == nil {
+			continue
+		}
+		if !shareIsFirst {
+			if p := a.fitShare(); p != nil {
+				return p
+			}
+		}
+		if p := a.overQuota(op); p == nil {
 			return nil
 		} else if !a.unindexErasedUnder("", work) {
 			if evicted, refusal := a.evictForStore(); !evicted {

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"trivet/internal/trivetpb"
-	"trivet/store/internal/agetree"
 	"trivet/store/internal/btrees"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/levels"
@@ -17,18 +16,23 @@ import (
 // readTracker collects the reads that this member should report (limits_lastread.go). None of it is replicated, so its
 // rules need no feature level, and a read that it misses can only cost a hit.
 //
-// A cache is the evictable keys of the innermost prefix quota that covers them, or of none. Its reads are tracked
-// while a limit that can evict from it is over half full. Each of its size classes goes through rounds, and a read is
-// reported if its key has not been used in the current round. A round ends with the turnover of a part of the
-// bytes of the class and the larger ones, whose keys go sooner. Reports therefore follow the writes, and a store that
-// is only read reports each key once.
+// A cache is the evictable keys of the innermost prefix quota or child quota that covers them, or of none. Its reads
+// are tracked while a limit that can evict from it is over half full. It goes through rounds, and a read is reported
+// if its key has not been used in the current round. A round ends with the turnover of a part of the cache's bytes.
+// Reports therefore follow the writes, and a store that is only read reports each key once.
+//
+// Each child also has rounds, which follow its own limit and its own writes. A key's round begins whenever that of
+// its cache or of one of its children does.
 type readTracker struct {
 	// caches is sorted by prefix, and immutable. It is nil while no cache is tracked. It changes under the store's
 	// lock, at least for reading.
 	caches atomic.Pointer[[]trackedCache]
 	// turnoverBytes adds up the growth of evictable keys and the evicted bytes. The store's lock guards it.
 	turnoverBytes uint64
-	wake          chan struct{}
+	// children is nil until a child quota is tracked. It changes under the store's lock, at least for reading, so
+	// gets use the pointer in their cache instead.
+	children *childRounds
+	wake     chan struct{}
 	// handled spares most gets the search of the last reads, which takes longer than the get. A key's slot has its
 	// tag if the key was used in the current round, or is in the next report. It is allocated before caches is set.
 	handled *[handledSlots]atomic.Uint32
@@ -43,14 +47,50 @@ type readTracker struct {
 
 const handledSlots = 1 << 15
 
-// roundsPerClass is the number of rounds in which the turnover reaches the size of a class and the larger ones. In a
-// full cache, each written byte counts twice, so a round lasts for an eighth of that size.
-const roundsPerClass = 4
+// roundsPerCache is the number of rounds in which the turnover reaches the size of a cache. In a full cache, each
+// written byte counts twice, so a round lasts for an eighth of that size.
+const roundsPerCache = 4
 
 type trackedCache struct {
 	prefix string // empty for the keys under no quota
-	// rounds are zero if the cache is not tracked.
-	rounds [sizeClasses]round
+	// round is zero if the cache is not tracked.
+	round round
+	// parents has the prefixes of the child quotas that cover the cache, and children the rounds of their children.
+	parents  []string
+	children *childRounds
+}
+
+// childRounds has the rounds of all children, by the hash of their prefix. Its size is fixed, and a get finds a round
+// without searching the overrides. Children that share a slot only shorten each other's rounds.
+type childRounds [1 << 15]childRound
+
+type childRound struct {
+	// revision is that at the start of the round, or 0 during the first.
+	revision atomic.Uint64
+	// elapsed is the part of the round that has passed. The store's lock guards it.
+	elapsed float64
+}
+
+func (r *childRounds) of(child string) *childRound {
+	return &r[statehash.OfText(child)%uint64(len(r))]
+}
+
+// childGrew records that the write of a revision has added bytes to a key under a child quota. A child's round
+// lasts until it has grown by an eighth of the room that its limit leaves for evictable keys.
+func (t *readTracker) childGrew(q *childQuota, key string, bytes, revision uint64) {
+	if t.children == nil || bytes == 0 || q.EvictableBytes == 0 {
+		return
+	}
+	child := q.child(q.childOf(key))
+	if child.EvictableBytes == 0 {
+		return
+	}
+	room := max(child.EvictableBytes, beyond(child.LimitBytes, child.UsedBytes-child.EvictableBytes))
+	r := t.children.of(child.Prefix)
+	if r.elapsed += 2 * roundsPerCache * float64(bytes) / float64(room); r.elapsed >= 1 {
+		r.elapsed = 0
+		r.revision.Store(revision)
+	}
 }
 
 // round has the revision and the turnover at its start.
@@ -59,7 +99,10 @@ type round struct{ revision, turnoverBytes uint64 }
 func newReadTracker() readTracker { return readTracker{wake: make(chan struct{}, 1)} }
 
 // stop ends the tracking until NextReadReport reconsiders the caches.
-func (t *readTracker) stop() { t.caches.Store(nil) }
+func (t *readTracker) stop() {
+	t.caches.Store(nil)
+	t.children = nil
+}
 
 func (t *readTracker) tracking() bool { return t.caches.Load() != nil }
 
@@ -76,7 +119,7 @@ func (room *limitRoom) noteRead(t *readTracker, key string, v *keyindex.Version)
 }
 
 func (t *readTracker) noteEvictable(key string, v *keyindex.Version, lastReads *btrees.Map[string, uint64]) {
-	start := t.roundStart(key, v)
+	start := t.roundStart(key)
 	if v.Mod >= start || t.full.Load() {
 		return
 	}
@@ -117,11 +160,17 @@ func (t *readTracker) slotOf(key string, start uint64) (*atomic.Uint32, uint32) 
 }
 
 // roundStart returns the revision at which an evictable key's current round began, or 0 if its cache is not tracked.
-func (t *readTracker) roundStart(key string, v *keyindex.Version) uint64 {
+func (t *readTracker) roundStart(key string) uint64 {
 	caches := t.current()
 	for i := len(caches) - 1; i >= 0; i-- {
 		if cache := &caches[i]; strings.HasPrefix(key, cache.prefix) {
-			return cache.rounds[sizeClass(itemBytes(key, v))].revision
+			start := cache.round.revision
+			for _, parent := range cache.parents {
+				if end := strings.IndexByte(key[len(parent):], '/'); end >= 0 {
+					start = max(start, cache.children.of(key[:len(parent)+end+1]).revision.Load())
+				}
+			}
+			return start
 		}
 	}
 	return 0
@@ -169,7 +218,9 @@ func (s *Store) NextReadReport() *trivetpb.Command {
 	for _, key := range noted.All() { // an earlier report or a write may have made it young since it was noted
 		slot, _ := t.slotOf(key, 0)
 		slot.Store(0) // the report may be lost
-		if v := st.keys.find(key).Newest(); v.Evictable() && lastUse(key, v, st.limits.lastReads.Map) < t.roundStart(key, v) {
+
+		start := min(t.roundStart(key), st.revision) // a refused write may have started a child's round
+		if v := st.keys.find(key).Newest(); v.Evictable() && lastUse(key, v, st.limits.lastReads.Map) < start {
 			keys = append(keys, []byte(key))
 		}
 	}
@@ -190,8 +241,8 @@ func (t *readTracker) track(st *state) {
 	storeIsFilling := quota != 0 && st.charged(st.totals) > quota/2
 	quotas := st.limits.allQuotas()
 	caches, tracked := make([]trackedCache, 1+len(quotas)), false
-	if shared := st.chargeFor(st.limits.evictables.shared); shared > 0 && (storeIsFilling || shared > st.shareLimit()/2) {
-		caches[0].rounds, tracked = t.rounds(st, "", quotas.uncovered()), true
+	if shared := st.chargeFor(st.shareSize()); shared > 0 && (storeIsFilling || shared > st.shareLimit()/2) {
+		caches[0], tracked = t.trackCache(st, "", st.limits.evictables.main.size(quotas.uncovered()...).Bytes), true
 	}
 	for i, q := range quotas {
 		caches[1+i].prefix = q.Prefix
@@ -199,7 +250,11 @@ func (t *readTracker) track(st *state) {
 			return strings.HasPrefix(q.Prefix, around.Prefix) && around.UsedBytes > around.LimitBytes/2
 		}
 		if q.EvictableBytes > 0 && (storeIsFilling || slices.ContainsFunc(quotas, isFilling)) {
-			caches[1+i].rounds, tracked = t.rounds(st, q.Prefix, []agetree.Range{q.keys()}), true
+			bytes := q.EvictableBytes
+			if !st.limits.covered(q.Prefix) {
+				bytes = min(bytes, st.shareLimit()) // the overrides of a child quota can hold more than the share
+			}
+			caches[1+i], tracked = t.trackCache(st, q.Prefix, bytes), true
 		}
 	}
 	if !tracked {
@@ -212,20 +267,22 @@ func (t *readTracker) track(st *state) {
 	t.caches.Store(&caches)
 }
 
-// rounds returns the current rounds of a cache.
-func (t *readTracker) rounds(st *state, prefix string, ranges []agetree.Range) (rounds [sizeClasses]round) {
-	caches := t.current()
-	if i := slices.IndexFunc(caches, func(c trackedCache) bool { return c.prefix == prefix }); i >= 0 {
-		rounds = caches[i].rounds
+// trackCache returns a cache of the given size, with its current round.
+func (t *readTracker) trackCache(st *state, prefix string, bytes uint64) trackedCache {
+	cache, before := trackedCache{prefix: prefix}, t.current()
+	if i := slices.IndexFunc(before, func(c trackedCache) bool { return c.prefix == prefix }); i >= 0 {
+		cache.round = before[i].round
 	}
-	var bytes uint64
-	for class, current := range slices.Backward(rounds[:]) {
-		for _, r := range ranges {
-			bytes += st.limits.evictables.classes[class].Size(r).Bytes
-		}
-		if current.revision == 0 || t.turnoverBytes-current.turnoverBytes > bytes/roundsPerClass {
-			rounds[class] = round{st.revision, t.turnoverBytes}
+	if cache.round.revision == 0 || t.turnoverBytes-cache.round.turnoverBytes > bytes/roundsPerCache {
+		cache.round = round{st.revision, t.turnoverBytes}
+	}
+	for _, q := range st.limits.childQuotas {
+		if strings.HasPrefix(prefix, q.Prefix) {
+			if t.children == nil {
+				t.children = new(childRounds)
+			}
+			cache.parents, cache.children = append(cache.parents, q.Prefix), t.children
 		}
 	}
-	return rounds
+	return cache
 }

@@ -137,22 +137,21 @@ func TestAFloodEvictsNoKeyThatIsRead(t *testing.T) {
 		reportReads(t, s)
 		do(t, s, marked(sizedPut(cacheKey(capacity+page), 1000)))
 	}
-	require.LessOrEqual(t, s.WorkStats().ReportedReads, uint64(3*2*roundsPerClass*busy+busy))
+	require.LessOrEqual(t, s.WorkStats().ReportedReads, uint64(3*2*roundsPerCache*busy+busy))
 }
 
-// Small keys outlast pages, so reporting them after each page would only crowd other keys out of the reports.
 func TestAFewSmallKeysAreReportedNoMoreOftenThanThePagesAroundThem(t *testing.T) {
 	const capacity, small = 200, "cache/throttle"
 	s := storeAt(t, Level)
 	fine(t, s, 0, quotaCommand("cache/", 1000*capacity), opCommand(marked(putOp(small, ""))))
-	fillCache(t, s, capacity)
+	fillCache(t, s, capacity-1)
 	for page := range capacity {
 		_, found, _ := s.Get([]byte(small))
 		require.True(t, found, "after %d pages", page)
 		reportReads(t, s)
 		do(t, s, marked(sizedPut(cacheKey(capacity+page), 1000)))
 	}
-	require.InDelta(t, 2*roundsPerClass, s.WorkStats().ReportedReads, 1)
+	require.InDelta(t, 2*roundsPerCache, s.WorkStats().ReportedReads, 1)
 }
 
 // A search of the nil last reads would panic.
@@ -181,7 +180,7 @@ func TestOnlyAGetThatMayBeReportedSearchesTheLastReads(t *testing.T) {
 // gets, it applies the report that a member would propose. Only the gets count toward ns/get.
 func BenchmarkGetFromAFullCache(b *testing.B) {
 	const capacity, getsPerReport = 100_000, 5000
-	for _, level := range []uint64{levels.Reads - 1, levels.Reads} {
+	for _, level := range []uint64{levels.Reads - 1, levels.Reads, levels.LRU} {
 		b.Run(fmt.Sprint("level=", level), func(b *testing.B) {
 			s := storeAt(b, level)
 			fine(b, s, 0, quotaCommand("cache/", 1000*capacity))

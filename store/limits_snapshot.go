@@ -66,7 +66,7 @@ func (in *nonKeyReader) verifyQuotas() error {
 // restoreQuotas gives st the file's quotas, with the usage of the keys that a restore keeps.
 func (in *nonKeyReader) restoreQuotas(st *state) {
 	st.limits.quotas, st.limits.childQuotas = in.restoredQuotas, in.restoredChildQuotas()
-	st.limits.recountShared()
+	st.limits.groupLoaded()
 }
 
 // mixQuotas hashes a context together with what decides which keys the quotas count.

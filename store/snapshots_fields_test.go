@@ -70,7 +70,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[indexTotals](), "recordedTotals", map[string]string{"documents": "the entries", "packedBytes": "the entries"}},
 		{reflect.TypeFor[recordedTotals](), "count skipped bytes checksum", nil},
 		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes Indexes uncounted", map[string]string{"EvictableBytes": "a sum over the keys"}},
-		{reflect.TypeFor[childQuota](), "PrefixQuota overrides checksum unswept", map[string]string{"usage": "sums over the keys", "heapBytes": "a sum over usage", "overridesSum": "a sum over overrides"}},
+		{reflect.TypeFor[childQuota](), "PrefixQuota overrides checksum unswept", map[string]string{"usage": "sums over the keys", "heapBytes": "a sum over usage", "overridesSum": "a sum over overrides", "overridden": "the evictable keys under overrides"}},
 		{reflect.TypeFor[staleDocument](), "chain version", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},

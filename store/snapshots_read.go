@@ -151,7 +151,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	st.Settings = in.settings
 	in.loadIndexes(st)
 	st.loadQueues()
-	st.limits.recountShared()
+	st.limits.groupLoaded()
 	st.leases.loadDatedKeys()
 	return st, nil
 }

@@ -222,26 +222,28 @@ class FullCacheTest(BackendTest):
             self.cache.touch(key)
         self.assertEqual([key for key, marked in self.marks().items() if not marked], ["lock"])
 
-    def test_a_write_to_a_full_cache_is_one_request_and_evicts_large_old_entries(self) -> None:
+    def test_a_write_to_a_full_cache_is_one_request_and_evicts_the_oldest_entries(self) -> None:
         self.set_quota(100_000)
         self.cache.set("small", [1])
         with self.cache.lock("report"):
             self.calls.clear()
             self.assertTrue(all(self.cache.add(n, bytes(5000)) for n in range(40)))
             self.assertEqual(len(self.calls), 40)
-        self.assertEqual(list(self.cache.get_many(["small", *range(40)])), ["small", *range(21, 40)])
+        self.assertEqual(list(self.cache.get_many(["small", *range(40)])), [*range(21, 40)])
         self.assertEqual(self.cache.set_many({f"many{n}": bytes(5000) for n in range(40)}), [])
 
-    def test_small_records_outlast_many_pages_and_their_headers(self) -> None:
+    def test_a_record_that_is_in_use_outlasts_many_pages(self) -> None:
         self.set_quota(100_000)
         view = cache_page(3600)(lambda request: HttpResponse(bytes(12_000)))
         options = {"BACKEND": "trivet.django.cache.TrivetCache", "OPTIONS": {"prefix": self.prefix}}
         with override_settings(CACHES={"default": options}, ALLOWED_HOSTS=["*"]):
-            self.cache.set("throttle", [1.5] * 5)
+            self.cache.set("idle", 1)
+            self.cache.set("throttle", 0)
             for n in range(80):  # ten times the quota
                 view(RequestFactory().get(f"/?n={n}"))
-        self.assertLess(len(self.cache.keys("*cache_page*")), 8)
-        self.assertEqual(self.cache.get("throttle"), [1.5] * 5)
+                self.cache.incr("throttle")
+        self.assertLess(len(self.cache.keys("*cache_page*")), 9)
+        self.assertEqual(self.cache.get_many(["idle", "throttle"]), {"throttle": 80})
 
     def test_evicts_although_its_token_covers_only_a_part_of_the_prefix(self) -> None:
         grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}

@@ -1,10 +1,56 @@
 package agetree
 
-import "trivet/store/internal/keyindex"
+import (
+	"slices"
+	"sort"
 
-// Cursor visits keys by ascending revision, and those of the same revision in key order. A change of its Tree
-// invalidates it.
+	"trivet/store/internal/keyindex"
+)
+
+// Cursor visits the keys of some trees by ascending revision, and those of the same revision in key order. The zero
+// value has no keys. A change of one of its trees invalidates it.
 type Cursor struct {
+	// trees has those with remaining keys, sorted by their next key. They cannot share a heap, because their keys
+	// interleave.
+	trees []treeCursor
+}
+
+// Add adds the keys of a tree that are in the ranges, which must be disjoint.
+func (c *Cursor) Add(t *Tree, ranges []Range) {
+	var added treeCursor
+	for _, r := range ranges {
+		added.add(t.root, r)
+	}
+	added.settle()
+	c.insert(added)
+}
+
+// Key returns the current key and its revision, or nil after the last key.
+func (c *Cursor) Key() (*keyindex.Chain, uint64) {
+	if len(c.trees) == 0 {
+		return nil, 0
+	}
+	first := c.trees[0].heap[0]
+	return first.node.chain, first.revision
+}
+
+// Next moves past the current key, which must exist.
+func (c *Cursor) Next() {
+	first := c.trees[0]
+	c.trees = slices.Delete(c.trees, 0, 1)
+	first.next()
+	c.insert(first)
+}
+
+func (c *Cursor) insert(t treeCursor) {
+	if len(t.heap) > 0 {
+		i := sort.Search(len(c.trees), func(i int) bool { return t.heap[0].before(c.trees[i].heap[0]) })
+		c.trees = slices.Insert(c.trees, i, t)
+	}
+}
+
+// treeCursor is a Cursor for one tree.
+type treeCursor struct {
 	// heap divides the remaining keys into parts. Its first part is a single key, if there is any.
 	heap []part
 }
@@ -20,29 +66,7 @@ func (p part) before(o part) bool {
 	return p.revision < o.revision || p.revision == o.revision && p.node.chain.Key() < o.node.chain.Key()
 }
 
-// ByAge returns a cursor at the oldest key of the ranges, which must be disjoint.
-func (t *Tree) ByAge(ranges []Range) Cursor {
-	var c Cursor
-	if t.root != nil {
-		c.heap = make([]part, 0, 64)
-	}
-	for _, r := range ranges {
-		c.add(t.root, r)
-	}
-	c.settle()
-	return c
-}
-
-// Key returns the current key and its revision, or nil after the last key.
-func (c *Cursor) Key() (*keyindex.Chain, uint64) {
-	if len(c.heap) == 0 {
-		return nil, 0
-	}
-	return c.heap[0].node.chain, c.heap[0].revision
-}
-
-// Next moves past the current key, which must exist.
-func (c *Cursor) Next() {
+func (c *treeCursor) next() {
 	last := len(c.heap) - 1
 	c.heap[0], c.heap = c.heap[last], c.heap[:last]
 	c.sink()
@@ -50,7 +74,7 @@ func (c *Cursor) Next() {
 }
 
 // add adds the keys of a subtree that are in a range.
-func (c *Cursor) add(n *node, r Range) {
+func (c *treeCursor) add(n *node, r Range) {
 	switch {
 	case n == nil:
 	case r == Range{}:
@@ -67,7 +91,7 @@ func (c *Cursor) add(n *node, r Range) {
 }
 
 // settle divides the first part until it is a single key.
-func (c *Cursor) settle() {
+func (c *treeCursor) settle() {
 	for len(c.heap) > 0 && c.heap[0].whole {
 		n := c.heap[0].node
 		c.heap[0] = part{n, n.revision, false}
@@ -78,14 +102,17 @@ func (c *Cursor) settle() {
 }
 
 // push and sink keep the heap ordered. Package container/heap would allocate for each part.
-func (c *Cursor) push(p part) {
+func (c *treeCursor) push(p part) {
+	if c.heap == nil {
+		c.heap = make([]part, 0, 64)
+	}
 	c.heap = append(c.heap, p)
 	for h, i := c.heap, len(c.heap)-1; i > 0 && h[i].before(h[(i-1)/2]); i = (i - 1) / 2 {
 		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
 	}
 }
 
-func (c *Cursor) sink() {
+func (c *treeCursor) sink() {
 	for h, i, child := c.heap, 0, 1; child < len(h); i, child = child, 2*child+1 {
 		if child+1 < len(h) && h[child+1].before(h[child]) {
 			child++

@@ -85,6 +85,19 @@ func (n *node) setRevision(key string, revision uint64) {
 	n.update()
 }
 
+// Move moves the keys of a range to another tree, in logarithmic time. The range must have an end, and
+// at most one of the trees may have keys in it.
+func (t *Tree) Move(r Range, to *Tree) {
+	if t.Size(r) == (Size{}) {
+		return
+	}
+	below, rest := t.root.split(r.Start)
+	moved, above := rest.split(r.End)
+	t.root = join(below, above)
+	below, above = to.root.split(r.Start)
+	to.root = join(join(below, moved), above)
+}
+
 // Size returns the size of the keys in a range.
 func (t *Tree) Size(r Range) Size {
 	size, _ := t.root.measure(r)
