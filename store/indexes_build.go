@@ -143,7 +143,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		a.budget.charge(indexWork * entries)
 		maybeDuplicate := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
-		full := quota != 0 && a.unevictable() > max(quota, before) || a.limits.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
+		full := quota != 0 && a.unevictable() > max(quota, before) || a.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
 		if full && (a.indexes.hasStale() || a.expiryMayFreeSpace()) { // removing stale or overdue documents may free enough space, so retry this key later
 			a.setEntries(x, c, held, indexed{})
 			done = false

@@ -91,7 +91,7 @@ func (v *View) failureText(x *index) string {
 		correct = "correct the documents that trivet index report " + x.spec.Name + " lists"
 	}
 	for _, q := range v.rest.quotas {
-		if x.failure == trivetpb.Code_QUOTA_EXCEEDED && q.Indexes && strings.HasPrefix(x.cursor, q.Prefix) {
+		if x.failure == trivetpb.Code_QUOTA_EXCEEDED && q.Indexes && strings.HasPrefix(x.cursor, q.Prefix) && v.stats.Settings.Level < levels.WholeQuotas {
 			why += fmt.Sprintf(" (the prefix %q holds %d of %d bytes without it)", q.Prefix, q.UsedBytes, q.LimitBytes)
 		}
 	}

@@ -168,7 +168,7 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	s, _ := taggedStore(t, 3000, 20)
 	quota := func(s *Store) PrefixQuota { return s.state.limits.quotas[0] }
 	full := s.Stats().Bytes
-	fineFast(t, s, quotaCommand("d/", full))
+	fineFast(t, s, quotaWithIndexes("d/", full, false))
 	keysAlone := quota(s).UsedBytes
 	require.Less(t, keysAlone, full/2)
 
@@ -185,11 +185,6 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	p := do(t, s, putOp(documentKey(1), strings.Replace(short, `"0-1"`, `"0-11"`, 1))).Problem
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, p.GetCode(), "the document is as large as before, but an entry is larger")
 	require.Nil(t, do(t, s, putOp("other", "team")).Problem)
-
-	fineFast(t, s, createIndex(indexSpec("more", "d/", false, "/a")))
-	info, _ := view(t, s, 0).Index("more")
-	require.Contains(t, info.Error, `quota (the prefix "d/" holds`)
-	require.Equal(t, quota(s).LimitBytes, quota(s).UsedBytes)
 
 	backup := storeAt(t, Level)
 	apply(t, backup, &trivetpb.Entry{Commands: uploadAll(1, snapshotOf(t, s).Bytes(), 1<<20)})

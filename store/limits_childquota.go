@@ -216,15 +216,16 @@ func (a *applier) setChildQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	return nil
 }
 
-// addChildQuota inserts a new child quota at position i. The existing quotas of its children become overrides.
+// addChildQuota inserts a new child quota at position i. The existing quotas of its children become overrides,
+// which count what the new quota counts.
 func (a *applier) addChildQuota(i int, c *trivetpb.QuotaSet) *trivetpb.Problem {
-	q := newChildQuota(PrefixQuota{Prefix: string(c.Prefix), LimitBytes: c.LimitBytes, Indexes: c.GetIndexes()})
+	q := newChildQuota(PrefixQuota{Prefix: string(c.Prefix), LimitBytes: c.LimitBytes, Indexes: a.countsIndexes(c)})
 	var others prefixQuotas
 	for _, old := range a.limits.quotas {
 		switch {
 		case (childQuotas{q}).parentOf(old.Prefix) == nil:
 			others = append(others, old)
-		case old.Indexes != q.Indexes:
+		case old.Indexes != q.Indexes && a.Settings.Level < levels.WholeQuotas:
 			return indexesDiffer(old.Prefix, q)
 		default:
 			q.override(old.Prefix, old.LimitBytes)

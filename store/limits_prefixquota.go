@@ -65,10 +65,10 @@ func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
 	}
 }
 
-// entriesExceed reports whether a quota that counts the key's index entries is exceeded, even without its
-// evictable keys.
-func (room *limitRoom) entriesExceed(key string) bool {
-	return slices.ContainsFunc(room.quotas, func(q PrefixQuota) bool {
+// entriesExceed reports whether a prefix quota fails the build of an index at a key. Below levels.WholeQuotas, one that
+// counts the key's index entries does if it is exceeded, even without its evictable keys.
+func (st *state) entriesExceed(key string) bool {
+	return st.Settings.Level < levels.WholeQuotas && slices.ContainsFunc(st.limits.quotas, func(q PrefixQuota) bool {
 		return q.Indexes && q.counts(key) && q.UsedBytes-q.EvictableBytes > q.LimitBytes
 	})
 }
@@ -145,9 +145,17 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	return nil
 }
 
+// countsIndexes reports whether the quota that a command starts counts index entries.
+func (a *applier) countsIndexes(c *trivetpb.QuotaSet) bool {
+	if c.Indexes == nil {
+		return a.Settings.Level >= levels.WholeQuotas
+	}
+	return *c.Indexes
+}
+
 func (a *applier) startQuota(q *PrefixQuota, c *trivetpb.QuotaSet) {
 	prefix := string(c.Prefix)
-	*q = PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, Indexes: c.GetIndexes(), uncounted: prefix}
+	*q = PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, Indexes: a.countsIndexes(c), uncounted: prefix}
 	if a.Settings.Level < levels.Meter {
 		a.countFixed(q)
 	} else {

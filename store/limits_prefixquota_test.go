@@ -67,7 +67,7 @@ func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
 	}
 	apply(t, s, entryOf(0, ops...))
 	requireExact := func(s *Store) {
-		want, v := PrefixQuota{Prefix: "a/", LimitBytes: 1 << 30}, view(t, s, 0)
+		want, v := PrefixQuota{Prefix: "a/", LimitBytes: 1 << 30, Indexes: true}, view(t, s, 0)
 		for key, value := range contents(v) {
 			want.UsedBytes += cast.Bit(strings.HasPrefix(key, "a/")) * uint64(len(key)+len(value)+itemOverheadBytes)
 		}

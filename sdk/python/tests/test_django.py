@@ -644,7 +644,8 @@ class SessionTest(BackendTest):
         self.set_quota(1)
         session.update({"cart": "mug"})
         check("quota_exceeded", session.save, session.cycle_key)
-        check("index_not_ready", lambda: session.delete_all_of(7))
+        session.delete_all_of(7)  # a full prefix does not fail the build of the index
+        self.assertFalse(session.exists(key))
 
     def test_no_error_has_the_id_of_a_session_whose_key_is_not_hashed(self) -> None:
         old = self.open(self.old_login("7"))

@@ -147,7 +147,7 @@ class TenantTest(unittest.TestCase):
         self.wait_for(lambda: {(tenant, "0") for tenant in OTHERS} <= set(sent))  # although acme's mail hangs
         self.assertLessEqual(set(OTHERS), {item.key.split("/")[1] for item in client.list("cache/")})
 
-        self.assertRegex(self.follow("usage").split("\n")[1], "^comments/acme/ .* 1MiB +(9.|100)% with indexes")
+        self.assertRegex(self.follow("usage").split("\n")[1], "^comments/acme/ .* 1MiB +(9.|100)%$")
         stored = self.keys("acme")
         self.follow("export")
         rows = (self.dir / "acme.jsonl").read_text().splitlines()

@@ -49,8 +49,8 @@ func (q quotaUsageJSON) describe() string {
 }
 
 func (q quotaUsageJSON) qualify(used, detail string) string {
-	if q.Indexes {
-		used += " with indexes"
+	if !q.Indexes {
+		used += " without indexes"
 	}
 	if used += detail; q.Counting {
 		used += ", still counting"
@@ -85,19 +85,16 @@ func newQuotaSet() *cobra.Command {
 		Long: `Set or change the quota of a prefix. Existing keys are kept, even beyond it,
 unless they are evictable.
 
-Use --indexes for a prefix with documents: index entries can be larger than the
-documents, and would otherwise fill the store for everyone.
-
 With --each, the limit applies to each child of PREFIX, such as comments/acme/
 for comments/. A quota on one child overrides it.`,
-		Example: `  trivet quota set shop/ 1GiB --indexes
+		Example: `  trivet quota set shop/ 1GiB
   trivet quota set queues/mail/ 100MiB
   trivet quota set comments/ 10MiB --each
   trivet quota set comments/acme/ 1GiB`,
 		Args: cli.TakesNames(2, 2),
 	}
 	f := connect.AddClusterFlags(cmd)
-	indexes := cmd.Flags().Bool("indexes", false, "count the keys' index entries too; an existing quota keeps its setting unless this is given")
+	indexes := cmd.Flags().Bool("indexes", true, "count the keys' index entries too; an existing quota keeps its setting unless this is given")
 	each := cmd.Flags().Bool("each", false, "limit each child of PREFIX, which must end with a slash, instead of their total")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(_ *cobra.Command, args []string) error {
 		if strings.Contains(args[0], "*") {

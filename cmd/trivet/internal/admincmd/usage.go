@@ -36,6 +36,14 @@ type usageJSON struct {
 
 func (u *usageJSON) name() string { return u.Prefix + string(u.Prefix64) }
 
+// size returns what the child's quota counts, or the size of its keys if it has no quota or that is still counting.
+func (u *usageJSON) size() uint64 {
+	if u.Quota == nil {
+		return u.Bytes
+	}
+	return max(u.Bytes, u.Quota.Used)
+}
+
 // NewUsage returns the usage command.
 func NewUsage() *cobra.Command {
 	cmd := &cobra.Command{
@@ -44,7 +52,8 @@ func NewUsage() *cobra.Command {
 		Long: `Show the keys, bytes and quota of each child of PREFIX, largest first. A child is
 PREFIX up to the next slash. Without PREFIX, show the top level.
 
-BYTES counts keys, values and 128 bytes for each key, but no index entries.
+BYTES counts keys, values and 128 bytes for each key, and also the index entries
+that the child's quota counts.
 The command requires permission to read PREFIX. --json prints one object per line.`,
 		Example: `  trivet usage
   trivet usage comments/ | head`,
@@ -56,7 +65,7 @@ The command requires permission to read PREFIX. --json prints one object per lin
 		if err != nil {
 			return err
 		}
-		slices.SortStableFunc(rows, func(a, b usageJSON) int { return cmp.Compare(b.Bytes, a.Bytes) })
+		slices.SortStableFunc(rows, func(a, b usageJSON) int { return cmp.Compare(b.size(), a.size()) })
 		out := bufio.NewWriter(cmd.OutOrStdout())
 		if f.JSON {
 			err = printLines(out, rows)
@@ -111,7 +120,7 @@ func printUsage(out io.Writer, rows []usageJSON) error {
 		if u.Quota != nil {
 			quota, used = units.Size(u.Quota.Limit).String(), u.Quota.describe()
 		}
-		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\n", name, u.Keys, u.Bytes, quota, used)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%s\t%s\n", name, u.Keys, u.size(), quota, used)
 	}
 	return table.Flush()
 }
