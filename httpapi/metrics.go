@@ -60,10 +60,10 @@ func newNodeCollector(s *Server) *nodemetrics.Collector {
 
 func (s *Server) apiState() nodemetrics.APIState {
 	state := nodemetrics.APIState{
-		Draining:        s.leaving.Load() || s.draining.Load(),
-		TokenDeadlineMS: s.gate.Tokens().NextDeadlineMS(),
-		HeavyUsers:      s.heavyUsers(),
+		Draining:   s.leaving.Load() || s.draining.Load(),
+		HeavyUsers: s.heavyUsers(),
 	}
+	state.TokenRemainingMS, state.TokenExpires = s.gate.Tokens().LeastRemainingMS(s.node.Store().ClockMS(), s.gate.NowMS())
 	if s.cfg.Certificate != nil {
 		state.Certificate = s.cfg.Certificate.Certificate()
 	}

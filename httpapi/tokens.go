@@ -42,7 +42,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
-	c.respondJSON(http.StatusCreated, encode.Token(token, secret, s.node.Store().ClockMS()))
+	c.respondJSON(http.StatusCreated, encode.Token(token, secret, s.node.Store().ClockMS(), s.gate.NowMS()))
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (s *Server) listTokens(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(media.JSON)
-	doc.Tokens(c.revision, s.node.Store().APITokens(), s.node.Store().ClockMS())
+	doc.Tokens(c.revision, s.node.Store().APITokens(), s.node.Store().ClockMS(), s.gate.NowMS())
 	doc.end()
 	return nil
 }
@@ -74,7 +74,7 @@ func (s *Server) ownToken(c *call) *trivetpb.Problem {
 	if c.caller == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this member does not require one"}
 	}
-	c.respondJSON(http.StatusOK, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS()))
+	c.respondJSON(http.StatusOK, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS(), s.gate.NowMS()))
 	return nil
 }
 

@@ -125,7 +125,7 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 }
 
 // WallTime returns what this member knows of the voters' wall clocks. The leader's decides expires_at, run_at
-// and the real-time deadlines of TTLs.
+// and the real-time deadlines of TTLs, including those of API tokens.
 func (n *Node) WallTime() store.WallTime {
 	majority, latest := n.clocks.Read(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock())
 	return store.WallTime{MajorityMS: min(majority, store.MaxUnixMS), LatestMS: min(latest, store.MaxUnixMS)}

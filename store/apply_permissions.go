@@ -72,7 +72,7 @@ func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *tr
 	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_TokenCreate:
-		return a.apiTokens.Create(&a.Origin, c.TokenCreate, result)
+		return a.apiTokens.Create(&a.Origin, c.TokenCreate, a.knownLatestMS(), result)
 	case *trivetpb.Command_TokenRevoke:
 		return a.endAPIToken(c.TokenRevoke.Id, result)
 	case *trivetpb.Command_TokenUse:

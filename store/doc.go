@@ -45,7 +45,7 @@
 //
 // applier.command takes a put through the rooms in this order:
 //
-//  1. tokens finds the caller (findCaller), and sessions returns the cached result if this is a retry (Lookup).
+//  1. tokens finds the caller (findCaller) unless it is overdue, and sessions returns the cached result if this is a retry (Lookup).
 //  2. leases expires the key if it is overdue (expireOverdueKeysOf).
 //  3. apply checks the permission, the guards and the command itself (try).
 //  4. keys checks the precondition (put). pools refuses a key that it maintains (Reserved), and leases grants the

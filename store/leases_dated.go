@@ -71,9 +71,10 @@ func (room *leaseRoom) nextDate() uint64 {
 }
 
 // NextDate returns the Unix time in milliseconds of the earliest expires_at, run_at or real-time deadline of a
-// TTL, or false if there is none. Any entry with that time or a later one processes the deadline. It does not lock.
+// key's or a token's TTL, or false if there is none. Any entry with that time or a later one processes the deadline.
+// It does not lock.
 func (s *Store) NextDate() (unixMS uint64, ok bool) {
-	next := min(s.nextDate.Load(), s.nextReal.Load())
+	next := min(s.nextDate.Load(), s.nextReal.Load(), s.nextTokenEnd.Load())
 	return next, next != ledger.Never
 }
 

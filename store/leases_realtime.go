@@ -144,7 +144,7 @@ func (a *applier) settleUntil(until uint64) {
 const MaxExtended = 400
 
 // extend moves the real-time deadlines of TTLs to the time that they have left on the replicated clock, unless they
-// are later already. It skips the leases that have ended.
+// are later already. The IDs are those of leases or API tokens. It skips those that have ended.
 func (a *applier) extend(ids []uint64) {
 	for _, id := range ids[:min(len(ids), MaxExtended)] {
 		if old, _ := a.leases.byID.Get(id); old.real() {
@@ -152,6 +152,8 @@ func (a *applier) extend(ids []uint64) {
 			l := old
 			l.realMS = max(l.realMS, a.realDeadline(l))
 			a.replaceRealTTL(id, old, l)
+		} else if a.apiTokens.Extend(&a.Origin, id, a.latestMS) {
+			a.meter(deadlineWork)
 		}
 	}
 }
@@ -161,7 +163,7 @@ func (a *applier) realDeadline(l lease) uint64 {
 	return a.latestMS + a.Remaining(l.deadlineMS) + 1 // +1 for the clock's rounding
 }
 
-// TTLsSince returns the leases of the real-time TTLs that count from unixMS or later. It visits every lease.
+// TTLsSince returns the leases and API tokens whose real-time TTLs count from unixMS or later. It visits all of them.
 func (v *View) TTLsSince(unixMS uint64) (ids []uint64) {
 	btrees.Of(v.rest.leases).Scan(func(id uint64, l lease) bool {
 		if l.real() && l.realMS >= unixMS+l.ttlMS {
@@ -169,7 +171,7 @@ func (v *View) TTLsSince(unixMS uint64) (ids []uint64) {
 		}
 		return true
 	})
-	return ids
+	return append(ids, v.rest.apiTokens.StartedSince(unixMS)...)
 }
 
 // nextReal returns the earliest real-time deadline of a TTL, or never if there is none.

@@ -282,9 +282,11 @@ func (g *explorer) adminCommand() *trivetpb.Command {
 	case 3:
 		return oneOf(g.Rand, createAdmin(1), createJoin(4, g.ttl()), useToken(tokenID(4), "n4"), revokeToken(tokenID(1+g.IntN(3))))
 	case 4:
-		return oneOf(g.Rand,
+		c := oneOf(g.Rand,
 			createToken("shop", 2, mayWrite(""), &trivetpb.AccessRule{Kind: access.Locks, Right: access.Write}, &trivetpb.AccessRule{Kind: access.Pools, Right: access.Write}),
 			createToken("balancer", 3, &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}))
+		c.GetTokenCreate().TtlMs = oneOf(g.Rand, 0, g.ttl())
+		return c
 	case 5, 6:
 		return openSession(g.ttl(), g.oneIn(3))
 	case 7:
@@ -344,6 +346,10 @@ func (g *explorer) entry(level uint64) *trivetpb.Entry {
 	e := &trivetpb.Entry{ClockMs: g.clockMS}
 	if g.s.Level() >= levels.Dated && !g.oneIn(20) {
 		e.UnixMs = g.unixMS
+		if g.s.Level() >= levels.RealTimeTokens {
+			g.unixMS += oneOf[uint64](g.Rand, 0, 0, 0, 500) // an outage follows
+			e.LatestUnixMs = e.UnixMs
+		}
 	}
 	for range 1 + g.IntN(5) {
 		switch n := g.IntN(200); {

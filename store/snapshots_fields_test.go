@@ -125,8 +125,8 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[upload](), "id deadlineMS spooled chunks", map[string]string{"spool": "holds the data of spooled", "spoolFailed": "local to a member", "size": "a sum over chunks", "sum": "a sum over chunks"}},
 		{reflect.TypeFor[chunk](), "offset data", nil},
 		{reflect.TypeFor[ledger.State](), "Settings ClockMS", map[string]string{"Dues": "the deadlines of all rooms", "Shares": "sums by owner"}},
-		{inner["tokens.Table"], "byID ever", map[string]string{"st": "the state's ledger", "sum": "a sum over byID"}},
-		{inner["tokens.token"], "Token", map[string]string{"due": "the deadline and the id"}},
+		{inner["tokens.Table"], "byID ever", map[string]string{"st": "the state's ledger", "sum": "a sum over byID", "real": "the deadlines in byID", "unsettled": "the deadlines in byID"}},
+		{inner["tokens.token"], "Token", map[string]string{"due": "the deadline and the id", "realDue": "the real-time deadline and the id"}},
 	} {
 		listed[c.of] = true
 		held := strings.Fields(c.held)
@@ -144,7 +144,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), fullLevel12(t), withLastRead(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), withRealTTLs(t), recoveredStore(t),
+	for _, s := range []*Store{fullStore(t), fullLevel12(t), withLastRead(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), withRealTTLs(t), withRealTokens(t), recoveredStore(t),
 		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), withStrictIndex(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)

@@ -59,7 +59,7 @@ func Quota(prefix string, limit uint64) []byte {
 }
 
 // Token returns an API token, with its secret unless that is empty.
-func Token(t *trivetpb.APIToken, secret string, clockMS uint64) apijson.Token {
+func Token(t *trivetpb.APIToken, secret string, clockMS, unixMS uint64) apijson.Token {
 	doc := apijson.Token{
 		Secret: secret, ID: access.FormatID(t.Id), Name: t.Name, Admin: t.Admin, Metrics: t.Metrics,
 		Age: apijson.Milliseconds(max(clockMS, t.CreatedMs) - t.CreatedMs), Certificate: t.Certificate, Join: t.Join,
@@ -69,7 +69,7 @@ func Token(t *trivetpb.APIToken, secret string, clockMS uint64) apijson.Token {
 		doc.Rules = append(doc.Rules, apijson.NewRule(kind, string(prefix), strings.ToLower(rule.Right.String())))
 	}
 	if t.DeadlineMs != 0 {
-		doc.Remaining = new(apijson.Milliseconds(max(clockMS, t.DeadlineMs) - clockMS))
+		doc.Remaining = new(apijson.Milliseconds(store.TokenRemainingMS(t, clockMS, unixMS)))
 	}
 	if t.Join {
 		doc.UsedBy = new(string(t.UsedBy))
@@ -78,7 +78,7 @@ func Token(t *trivetpb.APIToken, secret string, clockMS uint64) apijson.Token {
 }
 
 // Tokens writes a list of API tokens.
-func (w *Writer) Tokens(revision uint64, tokens *store.APITokens, clockMS uint64) {
-	list := apijson.ListOf(slices.Collect(tokens.All()), func(t *access.Token) apijson.Token { return Token(t.APIToken, "", clockMS) })
+func (w *Writer) Tokens(revision uint64, tokens *store.APITokens, clockMS, unixMS uint64) {
+	list := apijson.ListOf(slices.Collect(tokens.All()), func(t *access.Token) apijson.Token { return Token(t.APIToken, "", clockMS, unixMS) })
 	w.document(apijson.Tokens{Revision: revision, Tokens: list})
 }

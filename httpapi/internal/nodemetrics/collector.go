@@ -33,10 +33,10 @@ type APIState struct {
 	Draining bool
 	// Certificate is the served certificate, with Leaf set; nil without TLS.
 	Certificate *tls.Certificate
-	// TokenDeadlineMS is when the next token other than a join token expires, on the replicated clock; 0 if
-	// none does.
-	TokenDeadlineMS uint64
-	HeavyUsers      []store.Usage
+	// TokenRemainingMS is the time until the next token other than a join token expires, if TokenExpires.
+	TokenRemainingMS uint64
+	TokenExpires     bool
+	HeavyUsers       []store.Usage
 }
 
 // Collector is a prometheus.Collector that reads its sources at each scrape.

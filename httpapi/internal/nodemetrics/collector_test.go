@@ -52,7 +52,7 @@ func TestUnknownValuesAreAbsentRatherThanZero(t *testing.T) {
 }
 
 func TestDrainingTokenExpiryAndHeavyUsersAreExportedAsGauges(t *testing.T) {
-	got := gauges(t, APIState{Draining: true, TokenDeadlineMS: 90_000, HeavyUsers: []store.Usage{{Resource: "watches", Name: "shop", Held: 3, Limit: 4}}})
+	got := gauges(t, APIState{Draining: true, TokenExpires: true, TokenRemainingMS: 90_000, HeavyUsers: []store.Usage{{Resource: "watches", Name: "shop", Held: 3, Limit: 4}}})
 	require.Equal(t, 1.0, got["trivet_node_draining"])
 	require.Equal(t, 90.0, got["trivet_token_remaining_seconds"])
 	require.Equal(t, 0.75, got["trivet_heavy_user_ratio shop watches"])

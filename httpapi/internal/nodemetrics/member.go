@@ -37,8 +37,8 @@ func (c *Collector) defineMember() {
 		})
 	c.define(prometheus.GaugeValue, "trivet_token_remaining_seconds", "Time until the next API token expires, excluding join tokens; absent if none does.",
 		func(s *sample, emit func(float64, ...string)) {
-			if deadline, clock := s.api.TokenDeadlineMS, c.sources.Node.Store().ClockMS(); deadline != 0 {
-				emit(float64(deadline-min(deadline, clock)) / 1000)
+			if s.api.TokenExpires {
+				emit(float64(s.api.TokenRemainingMS) / 1000)
 			}
 		})
 	c.define(prometheus.GaugeValue, "trivet_heavy_user_ratio", "Fraction of a resource's limit that a token name holds; only for heavy users of a nearly exhausted resource.",

@@ -37,7 +37,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 		return nil, Unauthenticated("%v", err)
 	}
 	tokens := g.Tokens()
-	found := tokens.Find(id)
+	found := g.unlessOverdue(tokens.Find(id))
 	if found == nil && ask != nil {
 		if p := g.refreshTokens(ask); p != nil {
 			return nil, p
@@ -45,7 +45,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 		if tokens = g.Tokens(); g.Open(tokens) {
 			return nil, nil // unsecured clusters ignore tokens
 		}
-		found = tokens.Find(id)
+		found = g.unlessOverdue(tokens.Find(id))
 	}
 	if found == nil || !found.Is(hash) {
 		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has expired, or belongs to another cluster; an admin can create one with trivet token create (or token join)", access.FormatID(id))
@@ -77,11 +77,20 @@ func (g *Gate) IdentifyCertificate(identities []string, ask func() context.Conte
 func (g *Gate) boundTo(identities []string) (bound []*access.Token) {
 	tokens := g.Tokens()
 	for _, identity := range identities {
-		if t := tokens.Find(access.IDOf(access.IdentityHash(identity))); t != nil && t.Certificate == identity && !slices.Contains(bound, t) {
+		if t := g.unlessOverdue(tokens.Find(access.IDOf(access.IdentityHash(identity)))); t != nil && t.Certificate == identity && !slices.Contains(bound, t) {
 			bound = append(bound, t)
 		}
 	}
 	return bound
+}
+
+// unlessOverdue returns nil for a token whose real-time deadline this member knows to have passed, although it has not
+// applied the entry that ends the token. The member's own clock only saves the cost of asking for the majority's time.
+func (g *Gate) unlessOverdue(t *access.Token) *access.Token {
+	if t != nil && t.RealMs != 0 && store.TokenOverdue(t.APIToken, uint64(time.Now().UnixMilli())) && store.TokenOverdue(t.APIToken, g.node.WallTime().MajorityMS) {
+		return nil
+	}
+	return t
 }
 
 // refreshTokens catches up with the cluster, which may have a token that this member does not know yet.
@@ -124,7 +133,7 @@ func (g *Gate) May(caller *access.Token, check func(*access.Token) *trivetpb.Pro
 	if caller == nil {
 		return nil
 	}
-	now := g.Tokens().Find(caller.Id)
+	now := g.unlessOverdue(g.Tokens().Find(caller.Id))
 	if now == nil {
 		return Unauthenticated("the token %s was revoked or has expired: an admin can create one with trivet token create", access.FormatID(caller.Id))
 	}

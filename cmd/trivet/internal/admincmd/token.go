@@ -98,7 +98,7 @@ and add --replace to change its permissions.`,
 	var t apijson.NewToken
 	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
-	ttl := flags.String("ttl", "", "token lifetime, such as 720h or 90d; pauses during an outage (default: no expiry)")
+	ttl := flags.String("ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
 	identity := flags.String("certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
 	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
@@ -233,7 +233,7 @@ the cluster, obtain certificates and join.`,
     --join https://10.0.0.1:7071 --join-token-file t`,
 		Args: cli.Takes(0, 0),
 	}
-	ttl := cmd.Flags().String("ttl", "1h", "token lifetime; pauses during an outage")
+	ttl := cmd.Flags().String("ttl", "1h", "token lifetime")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {

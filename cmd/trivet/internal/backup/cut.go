@@ -62,7 +62,8 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	if err != nil {
 		return false, applyError(e, err)
 	}
-	if !c.state.MayBeOverdue(store.WallTime{MajorityMS: entry.UnixMs}) && c.state.Revision()+store.MaxRevisions(entry) <= c.to.Revision {
+	date, _ := c.state.NextDate() // also covers API tokens, whose end deletes the entries of pool followers
+	if entry.UnixMs < date && !c.state.MayBeOverdue(store.WallTime{MajorityMS: entry.UnixMs}) && c.state.Revision()+store.MaxRevisions(entry) <= c.to.Revision {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}

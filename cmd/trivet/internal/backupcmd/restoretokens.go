@@ -30,7 +30,7 @@ import (
 type savedTokens struct {
 	*store.SnapshotInfo
 	// at is the time of the backup's state or, for a snapshot file, its modification time. The time since then
-	// is deducted from the tokens' remaining TTLs.
+	// is deducted from the remaining TTLs of tokens without a real-time deadline.
 	at time.Time
 }
 
@@ -60,6 +60,10 @@ func latestTokens(ctx context.Context, series backup.Series, progress func(entri
 
 // remaining returns how long a token with a TTL has left, counting the time since the backup.
 func (s *savedTokens) remaining(t *trivetpb.APIToken) time.Duration {
+	if store.TokenHasRealDeadline(t) {
+		left := store.TokenRemainingMS(t, s.Header.ClockMs, uint64(time.Now().UnixMilli()))
+		return (time.Duration(left) * time.Millisecond).Truncate(time.Second)
+	}
 	left := time.Duration(t.DeadlineMs-min(t.DeadlineMs, s.Header.ClockMs)) * time.Millisecond
 	return (left - max(time.Since(s.at), 0)).Truncate(time.Second)
 }

@@ -48,6 +48,7 @@ type savedToken struct {
 	Certificate string `json:"certificate,omitempty"`
 	Admin       bool   `json:"admin,omitempty"`
 	Metrics     bool   `json:"metrics,omitempty"`
+	RealMS      uint64 `json:"real_ms,omitempty"`
 }
 
 func openTokenCache(node *raftnode.Node, data string, first []byte, log *slog.Logger) *tokenCache {
@@ -66,8 +67,8 @@ func openTokenCache(node *raftnode.Node, data string, first []byte, log *slog.Lo
 	return c
 }
 
-// Find returns a cached token, until the store has caught up with the cache. Before the bootstrap, while the
-// member has no data, it also returns the initial admin token.
+// Find returns a cached token, until the store has caught up with the cache or the token is known to have expired.
+// Before the bootstrap, while the member has no data, it also returns the initial admin token.
 func (c *tokenCache) Find(id uint64) *trivetpb.APIToken {
 	if c.node.ClusterID() == "" && c.first != nil && access.IDOf(c.first) == id {
 		return &trivetpb.APIToken{Id: id, Name: "admin", Hash: c.first, Admin: true}
@@ -76,7 +77,11 @@ func (c *tokenCache) Find(id uint64) *trivetpb.APIToken {
 	if !ok || c.superseded() {
 		return nil
 	}
-	return &trivetpb.APIToken{Id: id, Name: t.Name, Hash: t.Hash, Certificate: t.Certificate, Admin: t.Admin, Metrics: t.Metrics}
+	found := &trivetpb.APIToken{Id: id, Name: t.Name, Hash: t.Hash, Certificate: t.Certificate, Admin: t.Admin, Metrics: t.Metrics, RealMs: t.RealMS}
+	if store.TokenOverdue(found, c.node.WallTime().MajorityMS) {
+		return nil
+	}
+	return found
 }
 
 func (c *tokenCache) superseded() bool { return c.node.Store().Index() >= c.saved.Index }
@@ -112,7 +117,7 @@ func (c *tokenCache) save(tokens *store.APITokens) error {
 	saved := savedTokens{Cluster: c.node.ClusterID(), Index: c.node.Store().Stats().Index, Tokens: map[uint64]savedToken{}}
 	for t := range tokens.All() {
 		if !t.Join {
-			saved.Tokens[t.Id] = savedToken{Name: t.Name, Hash: t.Hash, Certificate: t.Certificate, Admin: t.Admin, Metrics: t.Metrics}
+			saved.Tokens[t.Id] = savedToken{Name: t.Name, Hash: t.Hash, Certificate: t.Certificate, Admin: t.Admin, Metrics: t.Metrics, RealMS: t.RealMs}
 		}
 	}
 	content, err := json.Marshal(saved)
