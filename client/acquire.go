@@ -69,7 +69,7 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 	for _, o := range opts {
 		o.toLock(&p)
 	}
-	a := &acquisition{c: c, op: "lock " + quoteShort(name), name: name, ttl: p.ttl, owner: p.owner, leaves: p.leaves}
+	a := &acquisition{c: c, op: "lock " + quoteShort(name), name: name, ttl: roundTTL(p.ttl), owner: p.owner, leaves: p.leaves}
 	if e := firstOf(checkLockName(a.op, name), checkTTL(a.op, p.ttl), p.checkLock(a.op)); e != nil {
 		return nil, e
 	}

@@ -6,7 +6,7 @@ import (
 	"trivet/internal/trivetpb"
 )
 
-// The server's limits on a TTL.
+// The server's limits on a TTL. That of a key can be as short as a millisecond.
 const (
 	minTTL = time.Second
 	maxTTL = 10 * 365 * 24 * time.Hour
@@ -33,15 +33,23 @@ func checkTTL(op string, ttl time.Duration) *Error { return checkDuration(op, "T
 
 // roundTTL rounds a TTL up to whole milliseconds, and to at least a second. It leaves an invalid one for checkTTL.
 func roundTTL(ttl time.Duration) time.Duration {
+	if ttl < time.Millisecond {
+		return ttl
+	}
+	return max(roundKeyTTL(ttl), minTTL)
+}
+
+// roundKeyTTL is roundTTL without the minimum of a second.
+func roundKeyTTL(ttl time.Duration) time.Duration {
 	if ttl < time.Millisecond || ttl > maxTTL {
 		return ttl
 	}
-	return (max(ttl, minTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
+	return (ttl + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
 func delayMS(d time.Duration) uint64 {
 	if d <= 0 {
 		return 0
 	}
-	return uint64((max(d, minTTL)-1)/time.Millisecond) + 1
+	return uint64((d-1)/time.Millisecond) + 1
 }

@@ -22,6 +22,7 @@ const (
 	getKey                                                       = 1
 	putKey, putValue, putLease, putPrev, putPrecondition, putTTL = 1, 2, 3, 4, 5, 6
 	putKeepLease, putExpiresAt, putEvictable, putTTLPauses       = 8, 9, 10, 11
+	putTTLEndsAt                                                 = 12
 	preconditionKind, preconditionRevision                       = 1, 2
 )
 
@@ -61,7 +62,7 @@ func appendPut(b []byte, key string, value []byte, p *params) []byte {
 		}
 		options = protoout.Bool(protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds())), putKeepLease, p.keepLease)
 		options = protoout.Bool(protoout.Uint(options, putExpiresAt, p.expiresAtMS), putEvictable, p.evictable)
-		options = protoout.Bool(options, putTTLPauses, p.ttlPauses)
+		options = protoout.Uint(protoout.Bool(options, putTTLPauses, p.ttlPauses), putTTLEndsAt, p.ttlEndsAtMS)
 	}
 	b = appendOpHead(b, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
 	return append(protoout.Content(protoout.Content(b, putKey, key), putValue, value), options...)
@@ -147,7 +148,7 @@ func (op *Op) proto() *trivetpb.Op {
 		p := op.params
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
 			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()), KeepLease: p.keepLease,
-			ExpiresAtMs: p.expiresAtMS, Evictable: p.evictable, TtlPauses: p.ttlPauses,
+			ExpiresAtMs: p.expiresAtMS, Evictable: p.evictable, TtlPauses: p.ttlPauses, TtlEndsAtMs: p.ttlEndsAtMS,
 		}}}
 	case opGet:
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}

@@ -42,6 +42,7 @@ func TestPutOptionEncodingMatchesGeneratedCode(t *testing.T) {
 	}{
 		{params{}, &trivetpb.PutOp{}},
 		{params{expiresAtMS: most}, &trivetpb.PutOp{ExpiresAtMs: most}},
+		{params{ttl: time.Millisecond, ttlEndsAtMS: most}, &trivetpb.PutOp{TtlMs: 1, TtlEndsAtMs: most}},
 		{params{evictable: true}, &trivetpb.PutOp{Evictable: true}},
 		{params{ttl: time.Second, ttlPauses: true}, &trivetpb.PutOp{TtlMs: 1000, TtlPauses: true}},
 		{params{keepLease: true}, &trivetpb.PutOp{KeepLease: true}},
@@ -72,7 +73,7 @@ func TestHandWrittenEncoderCoversAllProtoFields(t *testing.T) {
 	}{
 		{new(trivetpb.BatchOp), []string{"op", "seq", "guards", "query"}, nil},
 		{new(trivetpb.GetOp), []string{"key"}, nil},
-		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease", "expires_at_ms", "evictable", "ttl_pauses"}, []string{"keep_value"}},
+		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease", "expires_at_ms", "evictable", "ttl_pauses", "ttl_ends_at_ms"}, []string{"keep_value"}},
 		{new(trivetpb.Precondition), []string{"kind", "mod_revision"}, nil},
 		{new(trivetpb.TxnOp), []string{"if", "then", "else"}, nil},
 		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field", "unchanged"}, []string{"or_missing"}},

@@ -262,10 +262,11 @@ func WithExpiresAt(t time.Time) LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.expiresAtMS, p.hasExpiresAt = ms, true }}
 }
 
-// WithTTLUntil is [WithTTL] for a TTL that has already begun, such as that of a copied key. The key expires at t
-// at the latest, unless a touch restarts its full TTL first.
+// WithTTLUntil is [WithTTL] for a TTL that has already begun, such as that of a copied key. Its current period
+// ends at t at the latest, and a touch starts a whole new one.
 func WithTTLUntil(ttl time.Duration, t time.Time) LeaseOption {
-	return LeaseOption{func(p *params) { WithExpiresAt(t).set(p); p.ttl, p.hasTTL = roundTTL(ttl), true }}
+	ms, _ := units.DeadlineMS(t) // an invalid time yields 0, which checkLease rejects
+	return LeaseOption{func(p *params) { WithTTL(ttl).set(p); p.ttlEndsAtMS, p.hasTTLEnd = ms, true }}
 }
 
 // TTLPauses makes the TTL of [WithTTL] stop during an outage and in a backup, as a lease does. Use it for a key that
@@ -276,8 +277,8 @@ func TTLPauses() LeaseOption {
 }
 
 func (p *params) forgetExpiry() {
-	p.lease, p.ttl, p.expiresAtMS = 0, 0, 0
-	p.hasLease, p.hasTTL, p.hasExpiresAt, p.keepLease = false, false, false, false
+	p.lease, p.ttl, p.expiresAtMS, p.ttlEndsAtMS = 0, 0, 0, 0
+	p.hasLease, p.hasTTL, p.hasExpiresAt, p.hasTTLEnd, p.keepLease = false, false, false, false, false
 }
 
 // KeepLease makes a put preserve the key's lease and remaining TTL. The write fails with [ErrNotFound] if the
@@ -295,11 +296,11 @@ func Evictable() LeaseOption {
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
 // it is overwritten. The TTL must be between a millisecond and ten years. It is rounded up to whole
-// milliseconds, and to at least one second. It runs in real time, unless the put has [TTLPauses].
+// milliseconds. It runs in real time, unless the put has [TTLPauses].
 //
-// For Lock, it sets how long the lock remains held after its last renewal, 10 seconds by default.
+// For Lock, it sets how long the lock remains held after its last renewal: at least one second, and 10 by default.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundTTL(ttl), true }}
+	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundKeyTTL(ttl), true }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
@@ -389,6 +390,8 @@ type params struct {
 	evictable        bool
 	hasExpiresAt     bool
 	expiresAtMS      uint64
+	hasTTLEnd        bool
+	ttlEndsAtMS      uint64
 	lease            uint64
 	ttl              time.Duration
 

@@ -103,7 +103,7 @@ func (q *Queue) Resume(ctx context.Context) error {
 }
 
 // SetDeadRetention makes the cluster delete each dead letter d after it died. Changing the retention restarts
-// it for existing dead letters. d is rounded like a [Delay], and 0 keeps dead letters, which is the default.
+// it for existing dead letters. d is rounded up to at least a second, and 0 keeps dead letters, which is the default.
 func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
 	op := "set the retention of queue " + quoteShort(q.name)
 	if d < 0 {
@@ -111,6 +111,9 @@ func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
 	}
 	if e := checkUnit(op, "retention", d); e != nil {
 		return e
+	}
+	if d > 0 {
+		d = max(d, minTTL)
 	}
 	return q.set(ctx, "set the retention of", &trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, RetentionMs: delayMS(d)})
 }

@@ -35,7 +35,7 @@ var otherFields = map[string][]string{
 		"add", "admin", "certificate", "dead", "else", "join", "leases", "metrics", "prev", "refund", "replace", "rules", "then", "wait",
 	},
 	"a program may use it for some keys or jobs and not for others, so null is a natural way to say none": {
-		"delay", "error", "evictable", "expires_at", "group", "keep_lease", "lease", "run_at", "ttl", "ttl_pauses",
+		"delay", "error", "evictable", "expires_at", "group", "keep_lease", "lease", "run_at", "ttl", "ttl_ends_at", "ttl_pauses",
 	},
 	"it identifies a request, and the member refuses an incomplete identity": {"ack", "continues", "seq", "session"},
 	"it is a setting with a default, or describes the caller": {

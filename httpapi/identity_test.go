@@ -356,9 +356,9 @@ func TestPutParsesAndValidatesItsTTLAndLeaseParameters(t *testing.T) {
 	for target, says := range map[string]string{
 		"?ttl=30s": "", "?ttl=1s": "", "?ttl=24h": "", "?ttl=1.5s": "", "?lease=7": "", "?lease=0": "",
 		"?ttl=30d": "", "?ttl=1d12h": "", "?ttl=3650d": "", "?ttl=87600h": "",
-		"?ttl=0s": "from 1s to 3650d", "?ttl=3650d1ms": "from 1s", "?ttl=-1s": "from 1s",
-		"?ttl=d": "not a duration", "?ttl=-1d": "from 1s", "?ttl=1d-1h": "not a duration", "?ttl=1d24h": "", "?ttl=1h2d": "",
-		"?ttl=1.5d": "", "?ttl=99999999999d": "not a duration", "?ttl=65535d": "from 1s",
+		"?ttl=0s": "from 1ms to 3650d", "?ttl=3650d1ms": "from 1ms", "?ttl=-1s": "from 1ms",
+		"?ttl=d": "not a duration", "?ttl=-1d": "from 1ms", "?ttl=1d-1h": "not a duration", "?ttl=1d24h": "", "?ttl=1h2d": "",
+		"?ttl=1.5d": "", "?ttl=99999999999d": "not a duration", "?ttl=65535d": "from 1ms",
 		"?ttl=1e9s": "not a duration", "?ttl=30": "not a duration", "?ttl=": "not a duration", "?ttl=99999999999h": "not a duration",
 		"?ttl=30s&lease=7": "are mutually exclusive", "?lease=x": "a whole number",
 		"?lease=9007199254740992": "a whole number",

@@ -160,6 +160,11 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if p := request.Put(put, &c.query, c.r.Header); p != nil {
 		return p
 	}
+	if put.TtlEndsAtMs != 0 { // the state machine never sees this field
+		if p := store.Check(m.command.GetOp(), s.limits); p != nil {
+			return p
+		}
+	}
 	if isHTTP10(c.r) && len(c.r.Header["Content-Length"]) == 0 {
 		return request.Invalid("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
@@ -171,7 +176,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	put.Value = body.bytes
-	expires, ttlMS := mayExpire(put), fullTTL(put)
+	expires, ttlMS := mayExpire(put), c.fullTTL(m.command.GetOp())
 	result, p := c.authorizeAndCommit(c.stamp(&m.command))
 	// Neither Node.Propose nor its result retains the command.
 	m.release()

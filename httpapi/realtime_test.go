@@ -17,7 +17,7 @@ func TestResponsesReportTheEarlierDeadlineOfATTL(t *testing.T) {
 		return raftnode.Proof{Consistency: o.Consistency, Proven: true, Time: d.node.WallTime()}, nil
 	}
 	d.expect("PUT /v1/kv/real?ttl=1m", "", 201, `"remaining_ms":60000`)
-	d.expect("PUT /v1/kv/limited?ttl=1m&expires_at=2030-01-01T00:00:30Z", "", 201, `"remaining_ms":30000`)
+	d.expect("PUT /v1/kv/limited?ttl=1m&ttl_ends_at=2030-01-01T00:00:30Z", "", 201, `"remaining_ms":30000`)
 	d.expect("POST /v1/txn", `{"then":[{"op":"put","key":"pausing","value":"","ttl":"1m","ttl_pauses":true}]}`, 200, `"remaining_ms":60000`)
 
 	d.node.unixMS += 20_000 // an outage

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/trivetpb"
+	"trivet/store"
 )
 
 // Responses report how long a key has left until it expires. The member looks that up as it responds, so the
@@ -72,17 +73,17 @@ func mayExpire(put *trivetpb.PutOp) bool {
 	return put.GetLease()|put.GetTtlMs()|put.GetExpiresAtMs() != 0 || put.GetKeepLease()
 }
 
-// fullTTL returns the TTL that a put starts, or 0 if it starts none or expires_at may shorten it.
-func fullTTL(put *trivetpb.PutOp) uint64 {
-	if put.ExpiresAtMs != 0 {
+// fullTTL returns the TTL that a put starts, or 0 if it starts none, a time may shorten it, or it was rounded up.
+func (c *call) fullTTL(put *trivetpb.Op) uint64 {
+	if put.GetPut().ExpiresAtMs != 0 || store.NeedsRewrite(put, c.srv.node.Store().Level()) {
 		return 0
 	}
-	return put.TtlMs
+	return put.GetPut().TtlMs
 }
 
 // resultRemainingMS returns the time left for the key of a successful operation, or 0.
-func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
-	switch op := op.GetOp().(type) {
+func (c *call) resultRemainingMS(operation *trivetpb.Op, res *trivetpb.Result) uint64 {
+	switch op := operation.GetOp().(type) {
 	case *trivetpb.Op_Get:
 		return c.leaseRemainingMS(res.GetGet().GetItem().GetLease())
 	case *trivetpb.Op_Touch:
@@ -93,7 +94,7 @@ func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 		return c.keyRemainingMS(op.Patch.Key, 0)
 	case *trivetpb.Op_Put:
 		if mayExpire(op.Put) {
-			return c.keyRemainingMS(op.Put.Key, fullTTL(op.Put))
+			return c.keyRemainingMS(op.Put.Key, c.fullTTL(operation))
 		}
 	}
 	return 0

@@ -188,7 +188,7 @@ func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","seq":1}]}`, "then[0]: field seq cannot be used with op put"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":"30s","lease":4}]}`, "then[0]: fields lease and ttl are mutually exclusive"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":30}]}`, "then[0].ttl: expected a string"},
-		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":"0s"}]}`, "then[0].ttl: must be from 1s to 3650d"},
+		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":"0s"}]}`, "then[0].ttl: must be from 1ms to 3650d"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","ttl":"1e9s"}]}`, "then[0].ttl: is not a duration"},
 		{"/v1/txn", `{"then":[{"op":"add","key":"a","delta":1,"lease":3}]}`, "then[0]: field lease cannot be used with op add"},
 		{"/v1/batch", `{}`, "field ops is missing"},

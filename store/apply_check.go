@@ -4,9 +4,11 @@ import (
 	"cmp"
 
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/cast"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/ledger"
 	"trivet/store/internal/levels"
+	"trivet/store/internal/pools"
 	"trivet/store/internal/validate"
 )
 
@@ -50,21 +52,29 @@ var hardLimits = Limits{MaxValueBytes: HardMaxValueBytes, MaxTxnOps: HardMaxTxnO
 // bounds combines a server's limits, or the hard ones, with what a feature level allows.
 type bounds struct {
 	Limits
-	longestTTL uint64 // in ms
-	etcd       bool   // the features of levels.Etcd are allowed
-	data       bool   // the features of levels.Data are allowed
+	shortestTTL uint64 // of a key or a delay, in ms
+	longestTTL  uint64 // in ms
+	etcd        bool   // the features of levels.Etcd are allowed
+	data        bool   // the features of levels.Data are allowed
 	// objectPatches refuses a merge patch that would replace the document.
 	objectPatches bool
 	// replicated is set in the state machine, which may cache the problem, so that it must have no subcode.
 	replicated bool
+	// beforeRewrite allows the fields that RewriteForLog removes.
+	beforeRewrite bool
 }
 
 // bounds returns a server's limits. It allows all features, because the level is checked separately.
-func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true, false, false} }
+func (l Limits) bounds() bounds {
+	return bounds{Limits: l.withDefaults(), shortestTTL: ledger.ShortestKeyTTL(Level), longestTTL: MaxTTLMS, etcd: true, data: true}
+}
 
 // boundsAt returns the hard limits at a level.
 func boundsAt(level uint64) bounds {
-	return bounds{hardLimits, ledger.LongestTTL(level), level >= levels.Etcd, level >= levels.Data, level >= levels.Documents, true}
+	return bounds{
+		Limits: hardLimits, shortestTTL: ledger.ShortestKeyTTL(level), longestTTL: ledger.LongestTTL(level),
+		etcd: level >= levels.Etcd, data: level >= levels.Data, objectPatches: level >= levels.Documents, replicated: true,
+	}
 }
 
 func (l Limits) withDefaults() Limits {
@@ -86,6 +96,7 @@ func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	b := l.bounds()
+	b.beforeRewrite = true
 	b.objectPatches = true // not set in CheckCommand, which also validates commands that members of older releases have accepted
 	return check(op, b, 0)
 }
@@ -107,7 +118,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	}
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
-		if p := cmp.Or(checkKept(op.Put), checkRealTime(op.Put), checkEvictable(op.Put)); p != nil {
+		if p := cmp.Or(checkKept(op.Put), checkTTLEnd(op.Put, l), checkRealTime(op.Put), checkEvictable(op.Put)); p != nil {
 			return p
 		}
 		if n := len(op.Put.Value); n > l.MaxValueBytes {
@@ -121,7 +132,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 			if op.Put.Lease != 0 {
 				return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "either a lease or a ttl, not both")
 			}
-			if p := ledger.CheckTTL(op.Put.TtlMs, l.longestTTL); p != nil {
+			if p := ledger.CheckTTLBetween(op.Put.TtlMs, l.shortestTTL, l.longestTTL); p != nil {
 				return p
 			}
 		}
@@ -150,13 +161,13 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	case *trivetpb.Op_Add:
 		return checkAdd(op.Add, l)
 	case *trivetpb.Op_Touch:
-		return cmp.Or(checkKey(op.Touch.Key), checkPeriod("ttl", op.Touch.TtlMs))
+		return cmp.Or(checkKey(op.Touch.Key), checkPeriod("ttl", op.Touch.TtlMs, l.shortestTTL))
 	case *trivetpb.Op_Patch:
 		return checkPatch(op.Patch, l)
 	case *trivetpb.Op_Enqueue:
 		return cmp.Or(checkEnqueue(op.Enqueue, l), checkDate("run_at", op.Enqueue.RunAtMs, op.Enqueue.DelayMs != 0, "delay"))
 	case *trivetpb.Op_Job:
-		return checkJob(op.Job)
+		return checkJob(op.Job, l)
 	case *trivetpb.Op_Receive:
 		return checkReceive(op.Receive, txns)
 	case *trivetpb.Op_Txn:
@@ -174,6 +185,20 @@ func checkKept(op *trivetpb.PutOp) *trivetpb.Problem {
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "lease, ttl and keep_lease are mutually exclusive")
 	}
 	return checkDate("expires_at", op.ExpiresAtMs, op.KeepLease || op.Lease != 0, "lease or keep_lease")
+}
+
+func checkTTLEnd(op *trivetpb.PutOp, l bounds) *trivetpb.Problem {
+	switch {
+	case op.TtlEndsAtMs == 0:
+		return nil
+	case !l.beforeRewrite:
+		return notRewritten()
+	case op.TtlMs == 0:
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "ttl_ends_at needs a ttl: to delete a key at a fixed time, use expires_at")
+	case !mayRunInRealTime(cast.String(op.Key)):
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "keys under %s and %s cannot have ttl_ends_at, because their TTLs pause", queuePrefix, pools.Prefix)
+	}
+	return checkDate("ttl_ends_at", op.TtlEndsAtMs, op.ExpiresAtMs != 0 || op.TtlPauses, "expires_at or ttl_pauses")
 }
 
 func checkKey(key []byte) *trivetpb.Problem {

@@ -46,9 +46,9 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	return nil
 }
 
-// startTTLOfRefused is called after an operation has failed with OUT_OF_BOUNDS. If that was an addition with a TTL, and
-// its counter has no expiry, the counter gets the TTL all the same: otherwise it would refuse such additions for ever. A
-// transaction that fails changes nothing.
+// startTTLOfRefused replays a rule that only levels.RealTime has. It is called after an operation has failed with
+// OUT_OF_BOUNDS. If that was an addition with a TTL, and its counter has no expiry, the counter gets the TTL all the
+// same. A transaction that fails changes nothing.
 func (a *applier) startTTLOfRefused(op *trivetpb.Op) {
 	add := op.GetAdd()
 	if add.GetTtlMs() == 0 || a.Settings.Level < levels.RealTime {
@@ -83,7 +83,7 @@ func boundedSum(n, delta int64, lower, upper *int64) (int64, *trivetpb.Problem) 
 
 func checkAdd(op *trivetpb.AddOp, l bounds) *trivetpb.Problem {
 	if op.TtlMs != 0 {
-		if p := ledger.CheckTTL(op.TtlMs, l.longestTTL); p != nil {
+		if p := ledger.CheckTTLBetween(op.TtlMs, l.shortestTTL, l.longestTTL); p != nil {
 			return p
 		}
 	}

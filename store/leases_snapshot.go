@@ -104,9 +104,13 @@ func (in *nonKeyReader) lockName(name []byte) string {
 	return string(binary.LittleEndian.AppendUint64(nil, statehash.OfText(cast.String(name))))
 }
 
-// validTTL reports whether a TTL is allowed at the file's level.
-func (in *nonKeyReader) validTTL(ttlMS uint64) bool {
-	return ledger.CheckTTL(ttlMS, ledger.LongestTTL(in.rest.Settings.Level)) == nil
+// validTTL reports whether a TTL is allowed at the file's level. own is set for that of a per-key lease.
+func (in *nonKeyReader) validTTL(ttlMS uint64, own bool) bool {
+	level, shortest := in.rest.Settings.Level, uint64(MinTTLMS)
+	if own {
+		shortest = ledger.ShortestKeyTTL(level)
+	}
+	return ledger.CheckTTLBetween(ttlMS, shortest, ledger.LongestTTL(level)) == nil
 }
 
 func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
@@ -119,7 +123,7 @@ func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	case m.Id <= in.lastLease || m.Id >= 1<<ledger.IDBits && in.rest.Settings.Level < levels.Etcd: // from levels.Etcd, clients may choose any ID
 		return "a lease's id is not after the one before"
 	case m.RealMs > MaxUnixMS, m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
-		!m.Dated && (!in.validTTL(m.TtlMs) || !in.rest.ValidDeadline(m.DeadlineMs, m.TtlMs)):
+		!m.Dated && (!in.validTTL(m.TtlMs, m.Own) || !in.rest.ValidDeadline(m.DeadlineMs, m.TtlMs)):
 		return "a lease's ttl or deadline"
 	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
 		return "a lease's lock"
@@ -183,7 +187,7 @@ func (in *nonKeyReader) addLock(m *trivetpb.SnapshotLock) string {
 			return "one who waits has a field that is not known"
 		case w.Waiter.Token <= in.lastToken:
 			return "one who waits came before the one before him"
-		case w.Waiter.Lease != 0 || !in.validTTL(w.Waiter.TtlMs) || !in.rest.ValidDeadline(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.rest.ValidAccount(w.Account):
+		case w.Waiter.Lease != 0 || !in.validTTL(w.Waiter.TtlMs, false) || !in.rest.ValidDeadline(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.rest.ValidAccount(w.Account):
 			return "one who waits"
 		case int64(in.waiters) >= in.rest.Ceiling(ledger.SharedWaiters):
 			return "there are too many who wait"

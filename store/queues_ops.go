@@ -381,7 +381,7 @@ func checkEnqueue(op *trivetpb.EnqueueOp, l bounds) *trivetpb.Problem {
 	if op.Replace && len(op.Unique) == 0 {
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "replace requires a unique key, which names the job to replace")
 	}
-	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
+	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs, l.shortestTTL))
 }
 
 func checkUniqueKey(key []byte) *trivetpb.Problem {
@@ -398,10 +398,10 @@ func checkReceive(op *trivetpb.ReceiveOp, txns int) *trivetpb.Problem {
 	case op.Limit > MaxReceiveJobs:
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the limit is %d jobs; the maximum is %d", op.Limit, MaxReceiveJobs)
 	}
-	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("visibility timeout", op.VisibilityMs))
+	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("visibility timeout", op.VisibilityMs, MinTTLMS))
 }
 
-func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
+func checkJob(op *trivetpb.JobOp, l bounds) *trivetpb.Problem {
 	switch {
 	case op.RetentionMs != 0 && op.Action != trivetpb.JobOp_RETAIN:
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "only the action RETAIN takes a retention")
@@ -422,13 +422,17 @@ func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 	case len(op.Error) > DefaultMaxValueBytes:
 		return tooLarge(DefaultMaxValueBytes, "the error has %d bytes; the maximum is %d", len(op.Error))
 	}
-	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
+	return cmp.Or(checkUniqueKey(op.Unique), CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs, l.shortestTTL))
 }
 
 // checkPeriod checks an optional duration that becomes a TTL.
-func checkPeriod(what string, ms uint64) *trivetpb.Problem {
-	if ms != 0 && ledger.CheckTTL(ms, MaxTTLMS) != nil {
-		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the %s is %d ms; it must be between 1s and 3650d", what, ms)
+func checkPeriod(what string, ms, shortestMS uint64) *trivetpb.Problem {
+	if ms != 0 && ledger.CheckTTLBetween(ms, shortestMS, MaxTTLMS) != nil {
+		shortest := "1s"
+		if shortestMS != MinTTLMS {
+			shortest = fmt.Sprint(shortestMS, "ms")
+		}
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the %s is %d ms; it must be between %s and 3650d", what, ms, shortest)
 	}
 	return nil
 }

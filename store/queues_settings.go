@@ -47,7 +47,7 @@ func checkSetting(op *trivetpb.JobOp) *trivetpb.Problem {
 	if p := CheckQueueName(op.Queue); p != nil {
 		return p
 	}
-	return checkPeriod("retention", op.RetentionMs)
+	return checkPeriod("retention", op.RetentionMs, MinTTLMS)
 }
 
 // changeSetting executes a JobOp for which changesSetting is true.

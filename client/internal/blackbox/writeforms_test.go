@@ -125,17 +125,18 @@ func TestFractionalTTLsAndJobDelaysAreRoundedUp(t *testing.T) {
 			require.NoError(t, err)
 			return string(response)
 		}
-		for given, want := range map[time.Duration]time.Duration{time.Millisecond: time.Second, time.Second / 2: time.Second, time.Hour + 1: time.Hour + time.Millisecond} {
+		for given, want := range map[time.Duration]time.Duration{time.Second/2 + 1: 501 * time.Millisecond, time.Hour + 1: time.Hour + time.Millisecond} {
 			mustPut(t, c, "k", "", client.WithTTL(given))
 			touched, err := c.Touch(ctx, "k")
 			require.NoError(t, err)
 			require.Equal(t, want, touched.TTL)
+			want = max(want, time.Second) // the minimum of a lease
 			lease, err := c.LeaseGrant(ctx, given)
 			require.NoError(t, err)
 			require.Equal(t, want, lease.TTL)
 			require.Contains(t, post("/v1/leases", `{"ttl":%q}`, given), want.String())
 		}
-		for _, delay := range []time.Duration{-time.Hour, -1, 0, 1, time.Minute + 1} {
+		for _, delay := range []time.Duration{-time.Hour, -1, 0, time.Second/2 + 1, time.Minute + 1} {
 			post("/v1/txn", `{"then":[{"op":"enqueue","queue":"q","value":"","delay":%q}]}`, delay)
 		}
 		stats, err := c.Queue("q").Stats(ctx)

@@ -15,7 +15,9 @@ import (
 // field or parameter.
 const (
 	minTTL = store.MinTTLMS * time.Millisecond
-	maxTTL = store.MaxTTLMS * time.Millisecond
+	// minKeyTTL is the minimum of a key's TTL and of a job's delay. Package gate raises it at lower feature levels.
+	minKeyTTL = time.Millisecond
+	maxTTL    = store.MaxTTLMS * time.Millisecond
 	// maxLockWait is the longest time that a request may wait for a lock or a drain.
 	maxLockWait = store.MaxWaitMS * time.Millisecond
 	// defaultLockTTL and defaultSessionTTL apply if the request has no ttl. A lease has no default,
@@ -64,13 +66,13 @@ func formatBound(d time.Duration) string {
 	return text
 }
 
-// ttl returns a parameter that is a ttl, in milliseconds; 0 if it is not given.
+// ttl returns a parameter that is the TTL of a key, in milliseconds; 0 if it is not given.
 func (q *Query) ttl(name string) (uint64, *trivetpb.Problem) {
 	text, ok := q.Get(name)
 	if !ok {
 		return 0, nil
 	}
-	ms, wrong := parseDuration(text, minTTL, maxTTL)
+	ms, wrong := parseDuration(text, minKeyTTL, maxTTL)
 	if wrong != "" {
 		return 0, Invalid("parameter %s %s", name, wrong)
 	}
@@ -112,7 +114,7 @@ func (d *decoder) delay() (uint64, *strictjson.Error) {
 	if delay, err := units.ParseDuration(text); err == nil && delay <= 0 {
 		return 0, nil
 	}
-	ms, wrong := parseDuration(text, minTTL, maxTTL)
+	ms, wrong := parseDuration(text, minKeyTTL, maxTTL)
 	if wrong != "" {
 		return 0, d.Fail("%s", wrong)
 	}

@@ -19,6 +19,9 @@ import (
 // fingerprintBytes is how many bytes of the SHA-256 are used.
 const fingerprintBytes = store.FingerprintBytes
 
+// fingerprintLevel is fixed, so that a rise of the feature level does not change the fingerprint of a retry.
+const fingerprintLevel = 13
+
 // Fingerprint returns the fingerprint of a request with a single command. The command must have
 // its guards, and no identity yet unless it is an operation.
 func Fingerprint(command *trivetpb.Command) []byte {
@@ -61,14 +64,17 @@ func fingerprint(form string, n int, part func(i int) marshaler) []byte {
 }
 
 // canonical returns the form of an operation that is fingerprinted, or op itself if that is the same. There are
-// two differences:
+// three differences:
 //
 //   - A TIME comparison becomes a FIELD comparison. The Go client sends either, depending on its own release
 //     and the cluster's.
 //   - A patch has no value limit. Each member adds its own, and a retry may reach another member.
+//   - TTLs and delays are as in the log of fingerprintLevel, because a member of release 0.11 rounds them up before
+//     it takes the fingerprint, and a client of that release sends ttl_ends_at as expires_at.
 func canonical(op *trivetpb.Op) *trivetpb.Op {
-	if notCanonical(op) {
+	if notCanonical(op) || store.NeedsRewrite(op, fingerprintLevel) {
 		op = proto.CloneOf(op)
+		store.RewriteForLog(op, fingerprintLevel)
 		canonicalize(op)
 	}
 	return op

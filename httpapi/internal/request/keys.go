@@ -38,6 +38,9 @@ func Put(put *trivetpb.PutOp, q *Query, h http.Header) (p *trivetpb.Problem) {
 	if put.TtlPauses && (put.TtlMs == 0 || put.ExpiresAtMs != 0) {
 		return Invalid("ttl_pauses needs a ttl, and cannot be used with expires_at")
 	}
+	if put.TtlEndsAtMs, p = q.deadline("ttl_ends_at"); p != nil {
+		return p
+	}
 	if put.Evictable, p = q.Bool("evictable"); p != nil {
 		return p
 	}

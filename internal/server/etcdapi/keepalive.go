@@ -86,7 +86,7 @@ func (s *Server) keepAlive(ctx context.Context, caller *access.Token, ids []int6
 		resp := &pb.LeaseKeepAliveResponse{Header: header, ID: ids[i]}
 		switch p := result.Problem; {
 		case p == nil:
-			resp.TTL = int64(result.GetLease().GetTtlMs() / 1000)
+			resp.TTL = max(int64(result.GetLease().GetTtlMs()/1000), 1) // 0 would mean that the lease has expired
 		case p.Code != trivetpb.Code_LEASE_NOT_FOUND:
 			return errorOf(ctx, p)
 		}

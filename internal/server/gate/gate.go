@@ -70,6 +70,9 @@ func (g *Gate) CheckLevelAndCommit(ctx context.Context, commands []*trivetpb.Com
 	if p := g.AwaitLevel(ctx, level, what); p != nil {
 		return g.commitOnlySupported(ctx, commands, p), nil
 	}
+	if refusals := g.refuseTwoDeadlines(ctx, commands); refusals != nil {
+		return g.commitRest(ctx, commands, refusals), nil
+	}
 	return g.commitAndCheckResults(ctx, commands)
 }
 
@@ -82,7 +85,7 @@ func (g *Gate) commitAndCheckResults(ctx context.Context, commands []*trivetpb.C
 		before = g.node.Store().Revision()
 	}
 	markTTLs(commands)
-	results, err := g.node.Propose(ctx, commands)
+	results, err := g.node.Propose(ctx, logForm(commands, g.node.Store().Level()))
 	if err != nil {
 		return nil, g.Problem(err, true)
 	}
@@ -182,22 +185,31 @@ func upgrading(what string) *trivetpb.Problem {
 func (g *Gate) commitOnlySupported(ctx context.Context, commands []*trivetpb.Command, p *trivetpb.Problem) []*trivetpb.Result {
 	results := make([]*trivetpb.Result, len(commands))
 	level := g.node.Store().Level()
-	var known []*trivetpb.Command
 	for i, c := range commands {
 		needs, what := g.levelOf(c)
 		switch {
 		case needs <= level:
-			known = append(known, c)
 		case p.Code == trivetpb.Code_UPGRADING:
 			results[i] = &trivetpb.Result{Problem: upgrading(what)}
 		default:
 			results[i] = &trivetpb.Result{Problem: p}
 		}
 	}
-	if len(known) == 0 {
+	return g.commitRest(ctx, commands, results)
+}
+
+// commitRest commits the commands whose result is nil, and returns results with theirs filled in.
+func (g *Gate) commitRest(ctx context.Context, commands []*trivetpb.Command, results []*trivetpb.Result) []*trivetpb.Result {
+	var rest []*trivetpb.Command
+	for i, c := range commands {
+		if results[i] == nil {
+			rest = append(rest, c)
+		}
+	}
+	if len(rest) == 0 {
 		return results
 	}
-	proposed, failed := g.commitAndCheckResults(ctx, known)
+	proposed, failed := g.commitAndCheckResults(ctx, rest)
 	next := 0
 	for i := range results {
 		switch {

@@ -2,9 +2,14 @@ package gate
 
 import (
 	"cmp"
+	"context"
+	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"trivet/internal/trivetpb"
+	"trivet/raftnode"
 	"trivet/store"
 )
 
@@ -14,6 +19,50 @@ func markTTLs(commands []*trivetpb.Command) {
 	for _, c := range commands {
 		c.RealTime = store.StartsTTL(c.GetOp())
 	}
+}
+
+// logForm returns the commands as the log of a feature level has them. It copies those that differ, because the
+// caller may fingerprint and propose them again.
+func logForm(commands []*trivetpb.Command, level uint64) []*trivetpb.Command {
+	differs := func(c *trivetpb.Command) bool { return store.NeedsRewrite(c.GetOp(), level) }
+	if !slices.ContainsFunc(commands, differs) {
+		return commands
+	}
+	logged := slices.Clone(commands)
+	for i, c := range commands {
+		if differs(c) {
+			logged[i] = proto.CloneOf(c)
+			store.RewriteForLog(logged[i].GetOp(), level)
+		}
+	}
+	return logged
+}
+
+// refuseTwoDeadlines returns a failed result for each command that store.CheckOneDeadline refuses, and nil for the
+// others. The slice is nil if no command has both deadlines. A retry passes, because its first attempt may have been applied
+// before the level rose.
+func (g *Gate) refuseTwoDeadlines(ctx context.Context, commands []*trivetpb.Command) (results []*trivetpb.Result) {
+	data := g.node.Store()
+	for i, c := range commands {
+		p := store.CheckOneDeadline(c.GetOp(), data.Level())
+		if p == nil {
+			continue
+		}
+		if results == nil {
+			results = make([]*trivetpb.Result, len(commands))
+			// An attempt that another member admitted at the lower level may follow the rise in the log.
+			if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
+				for j := range results {
+					results[j] = &trivetpb.Result{Problem: g.Problem(err, false)}
+				}
+				return results
+			}
+		}
+		if !data.MayBeRetry(c) {
+			results[i] = &trivetpb.Result{Problem: p}
+		}
+	}
+	return results
 }
 
 // NowMS returns the Unix time by which keys expire or, while that is unknown, the time of this member's clock.

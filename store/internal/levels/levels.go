@@ -144,6 +144,9 @@ const (
 	// ShortTTLs lets the TTL of a key, and the delay of a job, be shorter than a second.
 	ShortTTLs = 14
 
+	// OneDeadline is the first level at which a client's put cannot have both a TTL and expires_at (store/apply_logform.go).
+	OneDeadline = 14
+
 	// CleanRefusals is the first level at which no failed command changes a key.
 	CleanRefusals = 14
 

@@ -28,10 +28,9 @@ which must not be empty.
 means that the key must not exist, like --if-absent. --guard writes only while a
 lock is held (see trivet lock).
 
---ttl deletes the key after 1s to ten years unless it is overwritten first.
+--ttl deletes the key after 1ms to ten years unless it is overwritten first.
 It runs in real time; --ttl-pauses stops it during an outage and in a backup, as
-a heartbeat needs. --expires-at deletes the key at a fixed time. With both, the
-earlier one applies, until a touch restarts the TTL.
+a heartbeat needs. --expires-at deletes the key at a fixed time instead.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
 --evictable marks a cache entry, which the cluster deletes when it needs room.
@@ -85,6 +84,9 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 			options = append(options, client.WithLease(lease))
 		}
 		if cmd.Flags().Changed("expires-at") {
+			if cmd.Flags().Changed("ttl") {
+				return cli.Failf(cli.ExitUsage, "--ttl cannot be used with --expires-at, because a touch would discard that time: pass only one")
+			}
 			ms, err := units.ParseDeadline(expiresAt)
 			if err != nil {
 				return cli.Failf(cli.ExitUsage, "--expires-at %w", err)
@@ -93,11 +95,7 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 			if deadline.Before(time.Now()) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: warning: --expires-at is in the past, so the key expires immediately")
 			}
-			if cmd.Flags().Changed("ttl") {
-				options = append(options, client.WithTTLUntil(ttl, deadline))
-			} else {
-				options = append(options, client.WithExpiresAt(deadline))
-			}
+			options = append(options, client.WithExpiresAt(deadline))
 		}
 		if keepLease {
 			options = append(options, client.KeepLease())

@@ -62,7 +62,7 @@ func Export(w io.Writer, view *store.View, prefixes ...string) (n Exported, err 
 			line.TTL = FormatTTL(Pair{TTL: time.Duration(view.RenewableTTLMS(item.Lease)) * time.Millisecond, RealTime: true})
 			line.ExpiresAt = time.UnixMilli(int64(view.ExpiresAtMS(item.Lease, nowMS))).UTC()
 		} else if view.RenewableTTLMS(item.Lease) != 0 { // an overdue key is exported too, because a delayed job becomes ready only when its key expires
-			line.TTL = fmt.Sprintf("%dms", min(max(view.ExpiresAtMS(item.Lease, 0), store.MinTTLMS), store.MaxTTLMS))
+			line.TTL = fmt.Sprintf("%dms", min(max(view.ExpiresAtMS(item.Lease, 0), 1), store.MaxTTLMS))
 		}
 		if err := lines.Encode(line); err != nil {
 			return n, err

@@ -11,9 +11,9 @@ import (
 	"trivet/store"
 )
 
-// The range of TTLs that a cluster accepts.
+// The range of TTLs that a cluster accepts for a key.
 const (
-	MinTTL = store.MinTTLMS * time.Millisecond
+	MinTTL = time.Millisecond
 	MaxTTL = store.MaxTTLMS * time.Millisecond
 )
 
@@ -72,10 +72,10 @@ func CutKind(text string) (duration string, _ Kind) {
 	return text, Unmarked
 }
 
-// RoundTTL checks the range of a TTL and rounds it up to whole milliseconds, and to at least MinTTL.
+// RoundTTL checks the range of a TTL and rounds it up to whole milliseconds.
 func RoundTTL(ttl time.Duration) (time.Duration, error) {
 	if ttl <= 0 || ttl > MaxTTL {
 		return 0, fmt.Errorf("a TTL must be between %v and %d days", MinTTL, MaxTTL/(24*time.Hour))
 	}
-	return (max(ttl, MinTTL) + time.Millisecond - 1).Truncate(time.Millisecond), nil
+	return (ttl + time.Millisecond - 1).Truncate(time.Millisecond), nil
 }
