@@ -33,7 +33,7 @@ func Max(n int64) BoundOption { return BoundOption{func(p *params) { p.max = &n 
 
 // Increment is [Client.Add] with bounds and a TTL. If the sum would violate [Min] or [Max], it adds nothing
 // and returns [ErrOutOfBounds] with the current value in Error.Value. [WithTTL] applies if the key is new, or
-// if it has no expiry, even if the addition is refused; any other key keeps its lease.
+// if it has no expiry; any other key keeps its lease.
 func (c *Client) Increment(ctx context.Context, key string, delta int64, opts ...IncrementOption) (int64, error) {
 	p := paramsOf(opts, IncrementOption.toIncrement)
 	res, err := c.write(ctx, addCall, "add to "+quoteShort(key), Op{kind: opAdd, key: key, delta: delta, params: p}, p)

@@ -67,6 +67,9 @@ func (m *ttlModel) inDoubt(key string) bool {
 // command draws a command, and applies it to the model unless it must be deferred.
 func (m *ttlModel) command(r *rand.Rand, s *Store) (c *trivetpb.Command, deferred bool) {
 	key, ttlMS := fmt.Sprint("k", r.IntN(6)), 1000+r.Uint64N(4000)
+	if s.Level() >= levels.ShortTTLs && r.IntN(3) == 0 {
+		ttlMS = 1 + r.Uint64N(999)
+	}
 	old, live := m.keys[key]
 	put, doubt := putFor(key, ttlMS), m.inDoubt(key)
 	switch r.IntN(11) {
@@ -92,7 +95,8 @@ func (m *ttlModel) command(r *rand.Rand, s *Store) (c *trivetpb.Command, deferre
 		if r.IntN(2) == 0 {
 			add.GetAdd().Max = new(int64(1)) // which refuses the addition to any key that exists
 		}
-		if add.GetAdd().TtlMs = ttlMS; old.ttlMS == 0 {
+		unchanged := live && add.GetAdd().Max != nil && s.Level() >= levels.CleanRefusals
+		if add.GetAdd().TtlMs = ttlMS; old.ttlMS == 0 && !unchanged {
 			m.start(key, ttlMS, true, 0)
 		}
 		return realCommand(add), doubt
@@ -146,7 +150,11 @@ func runTTLModel(t *testing.T, r *rand.Rand) {
 	var backup []byte
 	var saved ttlModel
 	var behindMS, aheadMS uint64
-	for range 300 {
+	for step := range 400 {
+		if step == 150 {
+			apply(t, s, levelEntry(Level))
+			apply(t, replica, levelEntry(Level))
+		}
 		passed := r.Uint64N(400)
 		m.trueMS, m.clockMS = m.trueMS+passed, m.clockMS+passed
 		switch r.IntN(40) {

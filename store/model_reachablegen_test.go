@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/internal/queuekey"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/btrees"
 	"trivet/store/internal/cast"
@@ -31,6 +33,14 @@ type explorer struct {
 func (g *explorer) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 func (g *explorer) ttl() uint64 { return oneOf[uint64](g.Rand, 1000, 1000, 1500, 4000, 3_600_000) }
+
+// keyTTL returns the TTL of a key or the delay of a job.
+func (g *explorer) keyTTL() uint64 {
+	if g.s.Level() >= levels.ShortTTLs && g.oneIn(4) {
+		return oneOf[uint64](g.Rand, 1, 100, 999)
+	}
+	return g.ttl()
+}
 
 func (g *explorer) date() uint64 { return g.unixMS + oneOf[uint64](g.Rand, 0, 500, 2000, 3_600_000) }
 
@@ -95,7 +105,7 @@ func (g *explorer) put() *trivetpb.Op {
 	op := putOp(g.key(), oneOf(g.Rand, "", "1", "3", "ann", `{"revision":1}`, `{"n":1,"tags":[1,2]}`, `{"n":2}`))
 	switch put := op.GetPut(); g.IntN(8) {
 	case 0, 1, 2:
-		put.TtlMs = g.ttl()
+		put.TtlMs = g.keyTTL()
 	case 3, 4:
 		put.Lease = g.lease()
 	case 5:
@@ -121,7 +131,7 @@ func (g *explorer) enqueue() *trivetpb.Op {
 	op.GetEnqueue().Replace = op.GetEnqueue().Unique != nil && g.oneIn(2)
 	switch g.IntN(5) {
 	case 0:
-		op.GetEnqueue().DelayMs = g.ttl()
+		op.GetEnqueue().DelayMs = g.keyTTL()
 	case 1:
 		op.GetEnqueue().RunAtMs = g.date()
 	}
@@ -137,11 +147,14 @@ func (g *explorer) changeJob() *trivetpb.Op {
 	change := op.GetJob()
 	if taken, _, _ := g.s.Get(j.appendKey(nil, partTaken)); needsReceipt(change) {
 		change.Receipt = taken.Value
+		if g.s.Level() >= levels.CleanRefusals { // as the worker of a deleted job has it
+			change.Receipt = bytes.TrimPrefix(taken.Value, []byte(queuekey.DeletedReceipt))
+		}
 	}
 	if change.Action == trivetpb.JobOp_NACK {
 		change.Error = []byte(oneOf(g.Rand, "", "boom"))
 		if change.Dead = g.oneIn(3); !change.Dead {
-			change.Refund, change.DelayMs = g.oneIn(4), oneOf(g.Rand, 0, g.ttl())
+			change.Refund, change.DelayMs = g.oneIn(4), oneOf(g.Rand, 0, g.keyTTL())
 		}
 	}
 	return op
@@ -169,7 +182,7 @@ func (g *explorer) op(depth int) *trivetpb.Op {
 	case n < 7:
 		return g.retainJob()
 	case n < 9:
-		return touchFor(g.key(), oneOf(g.Rand, 0, g.ttl(), g.ttl()))
+		return touchFor(g.key(), oneOf(g.Rand, 0, g.ttl(), g.keyTTL()))
 	case n < 10:
 		return deleteOp(g.key())
 	case n < 11 && g.oneIn(2):
@@ -178,7 +191,10 @@ func (g *explorer) op(depth int) *trivetpb.Op {
 		return patchOp(g.key(), `{"n":3}`)
 	case n < 12:
 		op := addOp(g.key(), 1)
-		op.GetAdd().TtlMs = oneOf(g.Rand, 0, g.ttl())
+		op.GetAdd().TtlMs = oneOf(g.Rand, 0, g.keyTTL())
+		if g.s.Level() >= levels.CleanRefusals && g.oneIn(2) {
+			op.GetAdd().Max = new(int64(1))
+		}
 		return op
 	case n < 13:
 		return g.enqueue()
@@ -263,6 +279,23 @@ func (g *explorer) leaseJobToPool() (commands []*trivetpb.Command) {
 		}
 	}
 	return append(commands, oneOf(g.Rand, endsOfTwoInstances()...))
+}
+
+// refusalThatOnceWrote ends with a command that fails and yet writes below levels.CleanRefusals, or else prepares
+// a job for one.
+func (g *explorer) refusalThatOnceWrote() []*trivetpb.Command {
+	if g.oneIn(3) {
+		add := addOp("a/1", 1)
+		add.GetAdd().TtlMs, add.GetAdd().Max = g.keyTTL(), new(int64(1))
+		return []*trivetpb.Command{opCommand(putOp("a/1", "1")), opCommand(add)}
+	}
+	for _, key := range g.liveKeys("queues/q/taken/") {
+		if j, _, _ := parseJobKey(key); len(g.s.state.groupOf(j)) > 0 {
+			ack := jobOp(trivetpb.JobOp_ACK, j.queue, j.id, string(g.s.state.partValue(j, partTaken)))
+			return []*trivetpb.Command{opCommand(jobOp(trivetpb.JobOp_DELETE, j.queue, j.id, "")), opCommand(oneOf(g.Rand, ack, ack, txnOp(ack)))}
+		}
+	}
+	return []*trivetpb.Command{opCommand(groupOp("bob", "job", 0)), opCommand(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 10}))}
 }
 
 func (g *explorer) adminCommand() *trivetpb.Command {
@@ -359,6 +392,8 @@ func (g *explorer) entry(level uint64) *trivetpb.Entry {
 			e.Commands = append(e.Commands, g.marker(level))
 		case n == 21 && len(g.backups) > 0:
 			e.Commands = slices.Concat(e.Commands, restoreAt(oneOf(g.Rand, g.backups...), oneOf(g.Rand, 0, g.unixMS*1000)))
+		case n >= 184 && n < 190 && g.s.Level() >= levels.CleanRefusals:
+			e.Commands = append(e.Commands, g.refusalThatOnceWrote()...)
 		case n >= 190:
 			e.Commands = append(e.Commands, g.leaseJobToPool()...)
 		default:

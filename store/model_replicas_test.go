@@ -19,6 +19,8 @@ type replicaSet struct {
 	replayed, reloaded, pinned *Store
 	pin                        *View
 	pinRecords                 []byte
+	// file is a snapshot of the current state, or nil before the first entry.
+	file []byte
 }
 
 func newReplicaSet(t *testing.T, eagerWork uint64) *replicaSet {
@@ -36,6 +38,11 @@ func (r *replicaSet) apply(entry *trivetpb.Entry) (file []byte) {
 	if before.Settings.Level != levels.QueueControl && r.replayed.Level() != levels.QueueControl { // see snapshots_leftovers.go
 		require.Empty(t, changedTwice(r.replayed, before.Revision), "a key has two versions in one revision")
 	}
+	for i, result := range want {
+		if result.Problem != nil && before.Settings.Level >= levels.CleanRefusals {
+			require.Equal(t, r.keysAfter(entry, i), r.keysAfter(entry, i+1), "command %d failed with %v, but changed a key", i, result.Problem)
+		}
+	}
 	wantQueues, _ := r.replayed.Queues("", 100)
 	for name, s := range map[string]*Store{"reloaded": r.reloaded, "pinned": r.pinned} {
 		for i, got := range apply(t, s, proto.CloneOf(entry)) {
@@ -52,7 +59,32 @@ func (r *replicaSet) apply(entry *trivetpb.Entry) (file []byte) {
 		queues, _ := s.Queues("", 100)
 		require.Equal(t, wantQueues, queues, name)
 	}
+	r.file = file
 	return file
+}
+
+// keyAndExpiry is what a failed command must not change of a key. It has no revisions, because overdue keys may
+// expire in other revisions when a command names them.
+type keyAndExpiry struct {
+	value     string
+	version   uint64
+	evictable bool
+	lease     LeaseInfo
+}
+
+// keysAfter returns the keys that the first n commands of an entry leave, if it follows r.file. The overdue keys are
+// expired, which every entry does by itself while they are this few.
+func (r *replicaSet) keysAfter(entry *trivetpb.Entry, n int) map[string]keyAndExpiry {
+	s, first := New(), proto.CloneOf(entry)
+	s.eagerWork, first.Commands = r.replayed.eagerWork, first.Commands[:n]
+	require.NoError(r.t, s.Restore(bytes.NewReader(r.file)))
+	apply(r.t, s, first)
+	keys := map[string]keyAndExpiry{}
+	for key, item := range liveItems(s) {
+		lease, _ := s.Lease(item.Lease)
+		keys[key] = keyAndExpiry{string(item.Value), item.Version, item.Evictable, lease}
+	}
+	return keys
 }
 
 // movePin requires that the open view has not changed, and replaces it by a current one.

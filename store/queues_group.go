@@ -169,15 +169,14 @@ func (st *state) holdsFor(j job, receipt []byte) bool {
 }
 
 // releaseOnAck is called after an operation has failed with JOB_LOST. If that was the ack of a deleted job, the
-// worker has finished, so the job's group is released. op is nil for a transaction, which must change nothing
-// if it fails.
-func (a *applier) releaseOnAck(op *trivetpb.JobOp) {
+// worker has finished, so it releases the job's group, and reports that. From levels.CleanRefusals, the ack then
+// succeeds. op is nil for a transaction, which must not commit its other writes for a deleted job.
+func (a *applier) releaseOnAck(op *trivetpb.JobOp) bool {
 	if op == nil || op.Action != trivetpb.JobOp_ACK || a.Settings.Level < levels.JobEnds {
-		return
+		return false
 	}
-	if j := (job{cast.String(op.Queue), cast.String(op.Id)}); a.holdsFor(j, op.Receipt) {
-		_ = a.deleteParts(j, partTaken) // cannot fail, because the command was undone and has written no key
-	}
+	j := job{cast.String(op.Queue), cast.String(op.Id)}
+	return a.holdsFor(j, op.Receipt) && a.deleteParts(j, partTaken) == nil
 }
 
 // holdGroup makes a grouped job that is deleted in flight keep holding its group, and reports whether it does.

@@ -260,7 +260,11 @@ func (m *queueModel) change(j *groupedJob) {
 		}
 		m.requireEqual()
 		r := at(m.t, m.s, m.clock, opCommand(ack))
-		require.Equal(m.t, trivetpb.Code_JOB_LOST, r.Problem.GetCode())
+		want := trivetpb.Code_JOB_LOST
+		if m.s.Level() >= levels.CleanRefusals {
+			want = trivetpb.Code_OK
+		}
+		require.Equal(m.t, want, r.Problem.GetCode())
 		require.Equal(m.t, m.s.Revision(), r.Revision)
 		j.state = "gone"
 	case j.state == "deleted":

@@ -311,7 +311,9 @@ func TestDeletedAndPurgedJobsSurviveTheirRestore(t *testing.T) {
 		s.loadInterrupted(rnd, file)
 		for _, job := range running {
 			if rnd.IntN(2) == 0 {
-				require.ErrorIs(t, queue.Ack(ctx, job.ID, job.Receipt), client.ErrJobLost)
+				if err := queue.Ack(ctx, job.ID, job.Receipt); err != nil || job.Group == "" { // it succeeds if the job holds its group
+					require.ErrorIs(t, err, client.ErrJobLost)
+				}
 			}
 		}
 		time.Sleep(outage)
