@@ -136,7 +136,7 @@ func TestReadParsesTTLsAndJSONValuesInJSONLines(t *testing.T) {
 		require.Equal(t, want, got, line)
 	}
 	_, err := pairsOf(`{"key":"a","value":"x","ttl":1767323045}`)
-	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1s and 3650 days`)
+	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1ms and 3650 days`)
 }
 
 func TestOrdinaryPairsDrawNoWarning(t *testing.T) {

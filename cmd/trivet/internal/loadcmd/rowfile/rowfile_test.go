@@ -151,11 +151,11 @@ func TestTTLColumnAcceptsDurationsAndTimes(t *testing.T) {
 		require.Equal(t, `2 u/1 30m0s false
 3 u/2 1m30s false
 4 u/3 1h0m0s false
-5 u/4 1s false
+5 u/4 200ms false
 6 u/5 0s true
 7 u/6 {"id":"6"}
 8 u/7 {"id":"7"}
-9 bad: column "end": invalid value "0": a TTL must be between 1s and 3650 days
+9 bad: column "end": invalid value "0": a TTL must be between 1ms and 3650 days
 `, read("id,end\n1,30 min\n2,90\n3,2000-01-01 01:00:00+00\n4,2000-01-01T00:00:00.2Z\n5,1999-12-31\n6,\n7,infinity\n8,0\n",
 			Options{TTLColumn: "end", Omit: []string{"end"}}))
 	})
