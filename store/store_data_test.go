@@ -105,7 +105,7 @@ func TestInvalidAddPatchCompareAndQueueOperationsAreRejected(t *testing.T) {
 		"compared with":       ifOp(fieldCompare("k", "/a", 0, "[]")),
 		"38 digits":           ifOp(fieldCompare("k", "/a", 0, "1e400")),
 		"no slash":            enqueueOp("a/b", "", 0),
-		"between 1s":          enqueueOp("q", "", 999),
+		"between 1ms":         enqueueOp("q", "", MaxTTLMS+1),
 		"receipt":             jobOp(trivetpb.JobOp_ACK, "q", "id", ""),
 		"cannot receive":      txnOp(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})),
 		"maximum is 100":      receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 101}),

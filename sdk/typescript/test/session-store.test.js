@@ -1,7 +1,6 @@
 // The session store, called directly. These tests need the same member as client.test.js.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { after, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { RateLimitStore, SessionStore } from '../src/express.js';
@@ -436,9 +435,11 @@ describe('the session store', { timeout: 120_000 }, () => {
   });
 });
 
-test('the rate limit store warns of a window that it lengthens', async () => {
-  new RateLimitStore(trivet, { prefix: 'rate/' }).init({ windowMs: 500 });
-  assert.match(String(await once(process, 'warning')), /500 lasts a second/);
+test('the rate limit store keeps a window below a second', async () => {
+  const store = new RateLimitStore(trivet, { prefix: `${randomUUID()}/` });
+  store.init({ windowMs: 500 });
+  const { resetTime } = await store.increment('a');
+  assert.ok(resetTime.getTime() <= Date.now() + 500);
 });
 
 test("the rate limit store counts although its host's clock is behind", async (t) => {
