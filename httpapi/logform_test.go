@@ -68,7 +68,7 @@ func TestTTLEndsAtShortensTheFirstPeriodAtEveryLevel(t *testing.T) {
 		"k?prev=true":                             "needs a ttl",
 		"k?ttl=1m&ttl_pauses=true":                "ttl_pauses",
 		"k?ttl=1m&expires_at=" + halfAMinuteLater: "expires_at",
-		"queues/q/data/1?ttl=1m":                  "their TTLs pause",
+		"queues/q/data/1?ttl=1m":                  "but not both",
 	} {
 		d.expect("PUT /v1/kv/"+target+"&ttl_ends_at="+halfAMinuteLater, "", 400, want)
 	}

@@ -196,7 +196,7 @@ func checkTTLEnd(op *trivetpb.PutOp, l bounds) *trivetpb.Problem {
 	case op.TtlMs == 0:
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "ttl_ends_at needs a ttl: to delete a key at a fixed time, use expires_at")
 	case !mayRunInRealTime(cast.String(op.Key)):
-		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "keys under %s and %s cannot have ttl_ends_at, because their TTLs pause", queuePrefix, pools.Prefix)
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "keys under %s and %s can have a ttl or a time at which they end, but not both", queuePrefix, pools.Prefix)
 	}
 	return checkDate("ttl_ends_at", op.TtlEndsAtMs, op.ExpiresAtMs != 0 || op.TtlPauses, "expires_at or ttl_pauses")
 }
