@@ -208,7 +208,7 @@ func TestQuotaCheckAfterARangeDeleteDoesBoundedIndexCleanup(t *testing.T) {
 		code  trivetpb.Code
 	}{
 		"of another prefix":   {quotaWithIndexes("full/", 1, true), putOp("full/key", ""), trivetpb.Code_QUOTA_EXCEEDED},
-		"without entries":     {quotaCommand("d/", 1), putOp("d/large", documentOf(int(keysAlone)+10_000)), trivetpb.Code_QUOTA_EXCEEDED},
+		"without entries":     {quotaWithIndexes("d/", 1, false), putOp("d/large", documentOf(int(keysAlone)+10_000)), trivetpb.Code_QUOTA_EXCEEDED},
 		"that needs some few": {quotaWithIndexes("d/", 1, true), putOp("d/large", documentOf(int(keysAlone)+10_000)), trivetpb.Code_OK},
 	} {
 		t.Run(name, func(t *testing.T) {

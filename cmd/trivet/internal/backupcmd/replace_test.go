@@ -128,21 +128,17 @@ func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	lost.create(client.NewToken{Name: "hour", TTL: time.Hour})
 	lost.create(client.NewToken{Name: "join", Join: true, TTL: 24 * time.Hour})
 	file, want := lost.save(), lost.tokens()
-	require.NoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-2*time.Hour)))
-	day := want["day"]
-	day.Remaining = 22 * time.Hour
-	want["day"] = day
-	delete(want, "hour")
+	require.NoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-2*time.Hour))) // a real-time deadline does not depend on this
 	delete(want, "join")
 
 	s := newSite(t)
 	s.create(client.NewToken{Name: "initial", Admin: true})
-	require.Contains(t, s.restore(file), "leaving out 3 API tokens")
+	require.Contains(t, s.restore(file), "leaving out 4 API tokens")
 	require.Len(t, s.tokens(), 1)
 	want["initial"] = s.tokens()["initial"]
 	stderr := s.restore(file, "--tokens")
 	require.Equal(t, want, s.tokens())
-	for _, name := range []string{"shop", "web", "day"} {
+	for _, name := range []string{"shop", "web", "day", "hour"} {
 		require.Contains(t, stderr, fmt.Sprintf("\n  %s %q", want[name].ID, name))
 	}
 	s.must(loadcmd.NewExport(), "shop/", "--token", secret)
