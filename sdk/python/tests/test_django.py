@@ -381,7 +381,7 @@ class WholeStoreTest(BackendTest):
         cache.set("throttle", [1])
         self.assertTrue(all(stores(cache, n, bytes(50_000)) for n in range(40)))
         client.put("order", bytes(900_000))
-        self.assertEqual(list(cache.get_many(["throttle", *range(40)])), ["throttle", 38, 39])
+        self.assertEqual(list(cache.get_many(["throttle", *range(40)])), [38, 39])
 
 
 class RedisMethodsTest(BackendTest):

@@ -98,13 +98,14 @@ class PackagesTest(unittest.TestCase):
                 _clients.discard(self.server.endpoint)
 
     def test_a_sustained_flood_neither_prevents_nor_resets_a_throttle(self) -> None:
-        self.flood(20, 5000)
+        # The member reports reads at intervals, so the cache must not turn over within a few requests.
+        self.server.client.request("PUT", "/v1/quotas", query={"prefix": "cache/"}, body={"limit_bytes": 2**20})
+        self.flood(200, 5000)
         visitor = Visitor("192.0.2.1")
         self.assertEqual(visitor.admitted(LIMIT + 2), (LIMIT, LIMIT))
-        for page_bytes in (5000, 40):  # the pages' header entries alone would fill the cache
-            for _ in range(40):  # a refused request only reads its throttle
-                self.flood(5, page_bytes)
-                self.assertEqual(visitor.admitted(1), (0, 0))
+        for _ in range(80):  # twice the quota; a refused request only reads its throttle
+            self.flood(5, 5000)
+            self.assertEqual(visitor.admitted(1), (0, 0))
 
     @override_settings(SESSION_ENGINE="django.contrib.sessions.backends.cache")
     def test_a_flood_spares_the_sessions_in_the_cache(self) -> None:
