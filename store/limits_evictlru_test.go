@@ -191,3 +191,31 @@ func BenchmarkPutIntoAFullCache(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkGetFromAFullChild compares gets that also look up the round of their child with those that do not.
+func BenchmarkGetFromAFullChild(b *testing.B) {
+	const tenants, keysOfEach = 1000, 10
+	for _, each := range []bool{false, true} {
+		b.Run(fmt.Sprint("each=", each), func(b *testing.B) {
+			s := storeAt(b, Level)
+			fine(b, s, 0, quotaCommand("t/", 200*keysOfEach*tenants))
+			if each {
+				fine(b, s, 0, eachCommand("t/", 200*keysOfEach))
+			}
+			for tenant := range tenants {
+				cacheUnder(b, s, fmt.Sprint("t/", tenant, "/"), keysOfEach)
+			}
+			var keys [][]byte
+			for key := range liveItems(s) {
+				keys = append(keys, []byte(key))
+				s.Get([]byte(key))
+				if report := s.NextReadReport(); report != nil {
+					require.Nil(b, applyOne(b, s, report))
+				}
+			}
+			for i := 0; b.Loop(); i++ {
+				s.Get(keys[i%len(keys)])
+			}
+		})
+	}
+}
