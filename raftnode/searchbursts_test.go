@@ -53,6 +53,13 @@ func (r *search) runBursts() {
 	r.background.Go(func() { r.useCounter(ctx) })
 	r.background.Go(func() { r.holdLeases(ctx) })
 	r.background.Go(func() { r.useTTLs(ctx) })
+	if r.upgraded && r.operation == "" {
+		r.background.Go(func() { r.finalizeDuringBursts(ctx) })
+	}
+	if r.seed%8 == 5 || r.seed%8 == 6 {
+		r.background.Go(func() { r.refuseAdditions(ctx) })
+		r.background.Go(func() { r.expireTogether(ctx) })
+	}
 	// Watches and further writes spread the commit index, which hides some bugs, so half of the seeds run without them.
 	if r.seed%2 == 0 {
 		r.background.Go(func() { r.watchKeys(ctx) })

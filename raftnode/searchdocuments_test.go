@@ -44,7 +44,7 @@ func (r *search) checkQuery(rnd *random, n *Node, index string) {
 	}
 	defer view.Close()
 	page, p := view.Query(index, store.IndexQuery{Check: true, NoCount: true, Limit: rnd.Intn(3)})
-	if p != nil || n.store.Level() < store.Level {
+	if p != nil || n.store.Level() < store.MinLevel {
 		return
 	}
 	read := []*trivetpb.Op{wrapIn(new(trivetpb.Op), &trivetpb.RangeOp{Range: page.Check.Range})}

@@ -17,7 +17,7 @@ func (r *search) replaceJobs(ctx context.Context) {
 	var running []*trivetpb.Job
 	for step := 1; ctx.Err() == nil; step++ {
 		time.Sleep(r.scaled(time.Duration(rnd.Intn(int(time.Second))))) // virtual
-		if n := r.balanced(rnd); n == nil || n.store.Level() < store.Level {
+		if n := r.balanced(rnd); n == nil || n.store.Level() < store.MinLevel {
 			continue
 		}
 		replace := wrapIn(new(trivetpb.Op), &trivetpb.EnqueueOp{Queue: queue, Value: []byte(strconv.Itoa(step)), Group: oneOf(rnd, nil, key), Unique: key, Replace: true})

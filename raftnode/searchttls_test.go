@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"slices"
@@ -104,6 +105,9 @@ func (r *search) useTTLs(ctx context.Context) {
 	for client := range 3 {
 		clients.Go(func() { r.touchKeys(ctx, client) })
 	}
+	if r.seed%2 == 1 {
+		clients.Go(func() { r.useTokens(ctx) })
+	}
 	r.misadjustClock(ctx)
 }
 
@@ -111,12 +115,16 @@ func (r *search) useTTLs(ctx context.Context) {
 // from when its last write or touch was sent. No touch may find it once its TTL has passed since the last one was
 // acknowledged, except for the uncertainty of the entries' times.
 func (r *search) touchKeys(ctx context.Context, client int) {
-	rnd, ttl := newRandom(int64(r.seed+client)), r.scaled(time.Second)
+	rnd := newRandom(int64(r.seed + client))
 	for ctx.Err() == nil {
+		ttl := r.scaled(time.Second)
 		key, via := fmt.Appendf(nil, "ttl/%d/%d", client, time.Now().UnixNano()), r.balanced(rnd)
 		time.Sleep(ttl / 50) // virtual
 		if via == nil || via.store.Level() < store.MinLevel {
 			continue
+		}
+		if client == 0 && via.store.Level() > store.MinLevel {
+			ttl /= 5
 		}
 		put := wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, TtlMs: uint64(ttl.Milliseconds())}))
 		put.RealTime = true
@@ -151,6 +159,36 @@ func (r *search) touchUntilExpired(ctx context.Context, rnd *random, key []byte,
 			return
 		default:
 			unsure = unsure || p.Unknown
+		}
+	}
+}
+
+// useTokens creates API tokens with a TTL, and writes with each until it has expired. The bounds are those of touchKeys,
+// except that an entry without a known time accepts any token.
+func (r *search) useTokens(ctx context.Context) {
+	rnd, ttl := newRandom(int64(r.seed)), r.scaled(time.Second)
+	for ; ctx.Err() == nil; time.Sleep(ttl / 10) { // virtual
+		via, hash := r.balanced(rnd), sha256.Sum256([]byte(rnd.noise(8)))
+		if via == nil || via.store.Level() == store.MinLevel {
+			continue
+		}
+		create := &trivetpb.TokenCreate{Token: &trivetpb.APIToken{Name: "short", Hash: hash[:], Admin: true}, TtlMs: uint64(ttl.Milliseconds())}
+		started := time.Now()
+		id := r.call(via, wrapIn(new(trivetpb.Command), create)).GetToken().GetToken().GetId()
+		for acknowledged := time.Now(); id != 0 && ctx.Err() == nil; time.Sleep(ttl * oneOf[time.Duration](rnd, 1, 4, 11) / 10) { // virtual
+			write, sent := put("by token", ""), time.Now()
+			write.Token = id
+			p := r.callAnyone(rnd, write).Problem
+			mayBeEarly, mayBeLate := r.timeBounds.Load().tolerance(started, time.Now(), r.maxSkew())
+			if late := sent.Sub(acknowledged) - ttl; p == nil && late > mayBeLate {
+				r.violation("token %d outlived its TTL by at least %v", id, late)
+			}
+			if p.GetCode() == trivetpb.Code_UNAUTHENTICATED {
+				if early := time.Until(started.Add(ttl)); early > mayBeEarly {
+					r.violation("token %d expired at least %v early", id, early)
+				}
+				break
+			}
 		}
 	}
 }
