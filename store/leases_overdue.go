@@ -70,7 +70,7 @@ func (a *applier) deferIfOverdue(prefix string, exceeded *trivetpb.Problem) *tri
 	end := cast.String(PrefixRange(cast.Bytes(prefix)).End)
 	for _, dates := range a.leases.dateTrees(a.wallTime()) {
 		for key := range dates.Due(prefix, end, dates.horizon) {
-			if len(a.leases.conflicting) == datedPerRange {
+			if len(a.leases.conflicting) >= datedPerRange { // conflictsWithOverdue may have listed more
 				break
 			}
 			if a.keys.find(key).Newest().Mod <= a.revision { // the undo would remove the command's own keys
