@@ -27,7 +27,8 @@
 //
 // The name of a file begins with its room. Each room but the first has one struct in the state, which is declared in
 // the file that bears only the room's name. Other rooms call its methods, and internal/arch lists the few functions
-// that use its fields. These rooms are one package because they share one write, one undo and one quota.
+// that use its fields. These rooms are one package because they share one write, one undo and one quota. The files
+// store.go, state.go and names.go belong to no room.
 //
 //   - apply: the order of a command's steps, validation, permissions, feature levels, the state hash, and the bounds
 //     on work. Every room may use the fields of its applier, which describe the current entry and command.
@@ -45,7 +46,7 @@
 //
 // applier.command takes a put through the rooms in this order:
 //
-//  1. tokens finds the caller (findCaller) unless it is overdue, and sessions returns the cached result if this is a retry (Lookup).
+//  1. apply asks tokens for the caller (findCaller), and sessions returns the cached result if this is a retry (Lookup).
 //  2. leases expires the key if it is overdue (expireOverdueKeysOf).
 //  3. apply checks the permission, the guards and the command itself (try).
 //  4. keys checks the precondition (put). pools refuses a key that it maintains (Reserved), and leases grants the
@@ -55,7 +56,7 @@
 //  6. queues makes the writes that follow from it (settleJobs). indexes checks uniqueness (violatesIndex), and limits
 //     checks the quotas and evicts (overQuotas).
 //  7. If a step has failed, keys reverts the changes in every room (undo).
-//  8. sessions caches the result (Keep), and keys makes the changes a revision (commitChanges).
+//  8. sessions caches the result (Keep), and apply makes the changes a revision (commitChanges).
 //
 // # Tests
 //

@@ -46,7 +46,7 @@ EXCEPTIONS = {
     "A missing flag is off, which is the narrower choice": "all dead refund repeatable evictable replace check",
     "The service's caller may send no key, and the client's own retries are still applied once": "idempotency_key seq",
     "It says how to store a write, not whether to apply it": """ttl ttl_if_new ttl_pauses expires_at keep_ttl keep_value keep_lease lease delay run_at
-        group error owner""",
+        ttl_ends_at group error owner""",
     "It has a safe default": """timeout stop wait strict concurrency max_attempts visibility job_timeout grace backoff
         max_backoff ordered skip_suspects""",
     "It is required, so the client or the member refuses the request without it": """op key key64 value value64 json

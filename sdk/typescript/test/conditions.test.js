@@ -40,7 +40,7 @@ const exceptions = {
   'A missing flag is off, which is the narrower choice': 'all dead refund repeatable evictable replace check',
   "The service's caller may send no key, and the client's own retries are still applied once": 'idempotencyKey seq',
   'It says how to store a write, not whether to apply it': `ttl ttlIfNew ttlPauses ttl_pauses expiresAt expires_at keepTtl keep_value keep_lease lease delay runAt
-    run_at group error owner`,
+    ttl_ends_at run_at group error owner`,
   'It has a safe default': `timeout signal wait strict onError concurrency maxAttempts visibility jobTimeout grace
     backoff maxBackoff ordered max_attempts skip_suspects`,
   'It is required, so the client or the member refuses the request without it':
