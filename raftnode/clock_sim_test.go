@@ -195,7 +195,8 @@ func TestSimMassLeaseExpiryIsSpreadOverManyLogEntries(t *testing.T) {
 			time.Sleep(time.Millisecond) // virtual
 		}
 		after := n.store.Stats()
-		require.EqualValues(t, leases+1, after.Revision-before.Revision)
+		require.Equal(t, before.Keys-leases+1, after.Keys)
+		require.LessOrEqual(t, after.Revision-before.Revision, after.Index-before.Index, "an entry's expiries share a revision")
 		require.Greater(t, after.Index-before.Index, uint64(20))
 		s.converge()
 	})

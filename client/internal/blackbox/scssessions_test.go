@@ -194,13 +194,14 @@ func TestDeletingASessionSucceedsWhenTheStorageQuotaIsFull(t *testing.T) {
 
 func TestACommitSendsADurationAndAPastExpiryEndsTheSession(t *testing.T) {
 	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
-		for left, want := range map[time.Duration]time.Duration{time.Nanosecond: time.Second, time.Hour: time.Hour, 1 << 62: 3650 * 24 * time.Hour} {
+		for left, want := range map[time.Duration]time.Duration{time.Second / 2: time.Second / 2, time.Hour: time.Hour, 1 << 62: 3650 * 24 * time.Hour} {
 			require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(time.Hour)))
 			require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(left)))
 			touched, err := cluster.Client().Touch(t.Context(), "sessions/"+storedName("a"))
 			require.NoError(t, err)
 			require.Equal(t, want, touched.TTL)
 		}
+		require.NoError(t, s.Commit("b", []byte("bob"), time.Now().Add(time.Nanosecond)), "less than the shortest TTL is left")
 		require.NoError(t, s.Commit("a", []byte("ann"), time.Now()))
 		require.Empty(t, findSession(t, s, "a"))
 
