@@ -71,6 +71,6 @@ func TestLeasesBeyondALoweredLeaseLimitSurviveASnapshot(t *testing.T) {
 
 func fullCapacity(t *testing.T) *Store {
 	s := New()
-	apply(t, s, settingsEntry(&trivetpb.Settings{Level: levels.Capacity, Capacity: Capacity{1, 2, 3, 4, true, true, "a disk"}.Proto()}))
+	apply(t, s, settingsEntry(&trivetpb.Settings{Level: levels.Capacity, Capacity: Capacity{QuotaBytes: 1, HistoryBytes: 2, MemoryBytes: 3, DiskBytes: 4, Automatic: true, DiskFull: true, LimitedBy: "a disk"}.Proto()}))
 	return s
 }

@@ -344,8 +344,8 @@ func TestPoolPutKeepsOmittedSettings(t *testing.T) {
 		require.True(t, ok)
 		return settings
 	}
-	require.Equal(t, PoolSettings{12, 9000, 4, 1000, 3000}, put(func(c *trivetpb.PoolPut) { c.TtlMs = 9000 }))
-	require.Equal(t, PoolSettings{12, 9000, 7, 0, 3000}, put(func(c *trivetpb.PoolPut) { c.Moves, c.SettleMs = 7, proto.Uint64(0) }))
+	require.Equal(t, PoolSettings{Partitions: 12, TTLMS: 9000, Moves: 4, SettleMS: 1000, HandoverMS: 3000}, put(func(c *trivetpb.PoolPut) { c.TtlMs = 9000 }))
+	require.Equal(t, PoolSettings{Partitions: 12, TTLMS: 9000, Moves: 7, SettleMS: 0, HandoverMS: 3000}, put(func(c *trivetpb.PoolPut) { c.Moves, c.SettleMs = 7, proto.Uint64(0) }))
 	fine(t, s, 0, deletePool("b", false))
 	require.Equal(t, pools.Default, put(func(*trivetpb.PoolPut) {}))
 }
