@@ -267,7 +267,7 @@ func (x RangeOp_Sort) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RangeOp_Sort.Descriptor instead.
 func (RangeOp_Sort) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{6, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{7, 0}
 }
 
 type JobOp_Action int32
@@ -338,7 +338,7 @@ func (x JobOp_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobOp_Action.Descriptor instead.
 func (JobOp_Action) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{12, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type Precondition_Kind int32
@@ -391,7 +391,7 @@ func (x Precondition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Precondition_Kind.Descriptor instead.
 func (Precondition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{15, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Compare_Target int32
@@ -454,7 +454,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{16, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type Compare_Relation int32
@@ -470,19 +470,28 @@ const (
 	// value. Neither holds without a valid document. They take no value. From level 8.
 	Compare_IS_NULL     Compare_Relation = 6
 	Compare_IS_NOT_NULL Compare_Relation = 7
+	// The following relations are for FIELD and TIME, from level 14. IN takes a JSON array of scalars, and holds if the
+	// field equals one. PREFIX holds if the field is a string that starts with the operand, and CONTAINS if it is an
+	// array with an element that equals the operand.
+	Compare_IN       Compare_Relation = 8
+	Compare_PREFIX   Compare_Relation = 9
+	Compare_CONTAINS Compare_Relation = 10
 )
 
 // Enum value maps for Compare_Relation.
 var (
 	Compare_Relation_name = map[int32]string{
-		0: "EQUAL",
-		1: "NOT_EQUAL",
-		2: "LESS",
-		3: "LESS_OR_EQUAL",
-		4: "GREATER",
-		5: "GREATER_OR_EQUAL",
-		6: "IS_NULL",
-		7: "IS_NOT_NULL",
+		0:  "EQUAL",
+		1:  "NOT_EQUAL",
+		2:  "LESS",
+		3:  "LESS_OR_EQUAL",
+		4:  "GREATER",
+		5:  "GREATER_OR_EQUAL",
+		6:  "IS_NULL",
+		7:  "IS_NOT_NULL",
+		8:  "IN",
+		9:  "PREFIX",
+		10: "CONTAINS",
 	}
 	Compare_Relation_value = map[string]int32{
 		"EQUAL":            0,
@@ -493,6 +502,9 @@ var (
 		"GREATER_OR_EQUAL": 5,
 		"IS_NULL":          6,
 		"IS_NOT_NULL":      7,
+		"IN":               8,
+		"PREFIX":           9,
+		"CONTAINS":         10,
 	}
 )
 
@@ -520,7 +532,7 @@ func (x Compare_Relation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Relation.Descriptor instead.
 func (Compare_Relation) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{16, 1}
+	return file_trivet_proto_rawDescGZIP(), []int{17, 1}
 }
 
 type WatchFrame_Type int32
@@ -578,7 +590,7 @@ func (x WatchFrame_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchFrame_Type.Descriptor instead.
 func (WatchFrame_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{43, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{45, 0}
 }
 
 type AccessRule_Kind int32
@@ -636,7 +648,7 @@ func (x AccessRule_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Kind.Descriptor instead.
 func (AccessRule_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{68, 0}
 }
 
 type AccessRule_Right int32
@@ -686,7 +698,7 @@ func (x AccessRule_Right) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Right.Descriptor instead.
 func (AccessRule_Right) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66, 1}
+	return file_trivet_proto_rawDescGZIP(), []int{68, 1}
 }
 
 type IndexField_Type int32
@@ -740,7 +752,7 @@ func (x IndexField_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use IndexField_Type.Descriptor instead.
 func (IndexField_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{76, 0}
 }
 
 type SnapshotIndex_State int32
@@ -789,7 +801,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{94, 0}
 }
 
 type HelloReply_Code int32
@@ -845,7 +857,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{105, 0}
 }
 
 type MembershipRequest_Change int32
@@ -912,7 +924,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{132, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{134, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -1084,6 +1096,7 @@ type Op struct {
 	//	*Op_Enqueue
 	//	*Op_Job
 	//	*Op_Receive
+	//	*Op_Require
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1225,6 +1238,15 @@ func (x *Op) GetReceive() *ReceiveOp {
 	return nil
 }
 
+func (x *Op) GetRequire() *RequireOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Require); ok {
+			return x.Require
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1274,6 +1296,11 @@ type Op_Receive struct {
 	Receive *ReceiveOp `protobuf:"bytes,11,opt,name=receive,proto3,oneof"`
 }
 
+type Op_Require struct {
+	// require needs level 14.
+	Require *RequireOp `protobuf:"bytes,12,opt,name=require,proto3,oneof"`
+}
+
 func (*Op_Put) isOp_Op() {}
 
 func (*Op_Delete) isOp_Op() {}
@@ -1295,6 +1322,8 @@ func (*Op_Enqueue) isOp_Op() {}
 func (*Op_Job) isOp_Op() {}
 
 func (*Op_Receive) isOp_Op() {}
+
+func (*Op_Require) isOp_Op() {}
 
 type PutOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1554,6 +1583,51 @@ func (x *GetOp) GetKey() []byte {
 	return nil
 }
 
+// RequireOp fails with KEY_NOT_FOUND unless the key exists after the command's earlier writes. Its result is empty.
+type RequireOp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireOp) Reset() {
+	*x = RequireOp{}
+	mi := &file_trivet_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireOp) ProtoMessage() {}
+
+func (x *RequireOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireOp.ProtoReflect.Descriptor instead.
+func (*RequireOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RequireOp) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
 type RangeOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Range *KeyRange              `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -1579,7 +1653,7 @@ type RangeOp struct {
 
 func (x *RangeOp) Reset() {
 	*x = RangeOp{}
-	mi := &file_trivet_proto_msgTypes[6]
+	mi := &file_trivet_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1665,7 @@ func (x *RangeOp) String() string {
 func (*RangeOp) ProtoMessage() {}
 
 func (x *RangeOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[6]
+	mi := &file_trivet_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1678,7 @@ func (x *RangeOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeOp.ProtoReflect.Descriptor instead.
 func (*RangeOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{6}
+	return file_trivet_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RangeOp) GetRange() *KeyRange {
@@ -1708,7 +1782,7 @@ type AddOp struct {
 
 func (x *AddOp) Reset() {
 	*x = AddOp{}
-	mi := &file_trivet_proto_msgTypes[7]
+	mi := &file_trivet_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1794,7 @@ func (x *AddOp) String() string {
 func (*AddOp) ProtoMessage() {}
 
 func (x *AddOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[7]
+	mi := &file_trivet_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1807,7 @@ func (x *AddOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOp.ProtoReflect.Descriptor instead.
 func (*AddOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{7}
+	return file_trivet_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddOp) GetKey() []byte {
@@ -1783,7 +1857,7 @@ type TouchOp struct {
 
 func (x *TouchOp) Reset() {
 	*x = TouchOp{}
-	mi := &file_trivet_proto_msgTypes[8]
+	mi := &file_trivet_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +1869,7 @@ func (x *TouchOp) String() string {
 func (*TouchOp) ProtoMessage() {}
 
 func (x *TouchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[8]
+	mi := &file_trivet_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +1882,7 @@ func (x *TouchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchOp.ProtoReflect.Descriptor instead.
 func (*TouchOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{8}
+	return file_trivet_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TouchOp) GetKey() []byte {
@@ -1843,7 +1917,7 @@ type PatchOp struct {
 
 func (x *PatchOp) Reset() {
 	*x = PatchOp{}
-	mi := &file_trivet_proto_msgTypes[9]
+	mi := &file_trivet_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1929,7 @@ func (x *PatchOp) String() string {
 func (*PatchOp) ProtoMessage() {}
 
 func (x *PatchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[9]
+	mi := &file_trivet_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +1942,7 @@ func (x *PatchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchOp.ProtoReflect.Descriptor instead.
 func (*PatchOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{9}
+	return file_trivet_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PatchOp) GetKey() []byte {
@@ -1921,7 +1995,7 @@ type Increment struct {
 
 func (x *Increment) Reset() {
 	*x = Increment{}
-	mi := &file_trivet_proto_msgTypes[10]
+	mi := &file_trivet_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2007,7 @@ func (x *Increment) String() string {
 func (*Increment) ProtoMessage() {}
 
 func (x *Increment) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[10]
+	mi := &file_trivet_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2020,7 @@ func (x *Increment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Increment.ProtoReflect.Descriptor instead.
 func (*Increment) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{10}
+	return file_trivet_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Increment) GetField() string {
@@ -1998,7 +2072,7 @@ type EnqueueOp struct {
 
 func (x *EnqueueOp) Reset() {
 	*x = EnqueueOp{}
-	mi := &file_trivet_proto_msgTypes[11]
+	mi := &file_trivet_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2084,7 @@ func (x *EnqueueOp) String() string {
 func (*EnqueueOp) ProtoMessage() {}
 
 func (x *EnqueueOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[11]
+	mi := &file_trivet_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2097,7 @@ func (x *EnqueueOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueOp.ProtoReflect.Descriptor instead.
 func (*EnqueueOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{11}
+	return file_trivet_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EnqueueOp) GetQueue() []byte {
@@ -2098,7 +2172,7 @@ type JobOp struct {
 
 func (x *JobOp) Reset() {
 	*x = JobOp{}
-	mi := &file_trivet_proto_msgTypes[12]
+	mi := &file_trivet_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2184,7 @@ func (x *JobOp) String() string {
 func (*JobOp) ProtoMessage() {}
 
 func (x *JobOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[12]
+	mi := &file_trivet_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2197,7 @@ func (x *JobOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOp.ProtoReflect.Descriptor instead.
 func (*JobOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{12}
+	return file_trivet_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JobOp) GetAction() JobOp_Action {
@@ -2217,7 +2291,7 @@ type ReceiveOp struct {
 
 func (x *ReceiveOp) Reset() {
 	*x = ReceiveOp{}
-	mi := &file_trivet_proto_msgTypes[13]
+	mi := &file_trivet_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2303,7 @@ func (x *ReceiveOp) String() string {
 func (*ReceiveOp) ProtoMessage() {}
 
 func (x *ReceiveOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[13]
+	mi := &file_trivet_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2316,7 @@ func (x *ReceiveOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveOp.ProtoReflect.Descriptor instead.
 func (*ReceiveOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{13}
+	return file_trivet_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReceiveOp) GetQueue() []byte {
@@ -2299,7 +2373,7 @@ type TxnOp struct {
 
 func (x *TxnOp) Reset() {
 	*x = TxnOp{}
-	mi := &file_trivet_proto_msgTypes[14]
+	mi := &file_trivet_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2385,7 @@ func (x *TxnOp) String() string {
 func (*TxnOp) ProtoMessage() {}
 
 func (x *TxnOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[14]
+	mi := &file_trivet_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2398,7 @@ func (x *TxnOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOp.ProtoReflect.Descriptor instead.
 func (*TxnOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{14}
+	return file_trivet_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TxnOp) GetIf() []*Compare {
@@ -2360,7 +2434,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_trivet_proto_msgTypes[15]
+	mi := &file_trivet_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2446,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[15]
+	mi := &file_trivet_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2459,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{15}
+	return file_trivet_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Precondition) GetKind() Precondition_Kind {
@@ -2416,14 +2490,17 @@ type Compare struct {
 	// field is a JSON Pointer through objects, for FIELD. Empty selects the whole document.
 	Field string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
 	// unchanged replaces the target, the relation and the operand, and needs range. From level 12.
-	Unchanged     *Observation `protobuf:"bytes,9,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Unchanged *Observation `protobuf:"bytes,9,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// where replaces the target, the relation and the operand, and needs key. It holds if the key's document meets all
+	// the conditions. From level 14.
+	Where         []*Condition `protobuf:"bytes,10,rep,name=where,proto3" json:"where,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_trivet_proto_msgTypes[16]
+	mi := &file_trivet_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2512,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[16]
+	mi := &file_trivet_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2525,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{16}
+	return file_trivet_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Compare) GetKey() []byte {
@@ -2514,6 +2591,85 @@ func (x *Compare) GetUnchanged() *Observation {
 	return nil
 }
 
+func (x *Compare) GetWhere() []*Condition {
+	if x != nil {
+		return x.Where
+	}
+	return nil
+}
+
+// Condition is a comparison of a document's field, without a key. Unlike in a Compare, NOT_EQUAL holds only if the field
+// is present and has the operand's type, and the operand is never null.
+type Condition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Field string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	// time compares RFC 3339 strings as instants.
+	Time     bool             `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`
+	Relation Compare_Relation `protobuf:"varint,3,opt,name=relation,proto3,enum=trivet.v1.Compare_Relation" json:"relation,omitempty"`
+	// value is the operand, in JSON.
+	Value         []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_trivet_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Condition) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *Condition) GetTime() bool {
+	if x != nil {
+		return x.Time
+	}
+	return false
+}
+
+func (x *Condition) GetRelation() Compare_Relation {
+	if x != nil {
+		return x.Relation
+	}
+	return Compare_EQUAL
+}
+
+func (x *Condition) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // Observation describes the keys that a read found in a range. It holds while the range has the same keys, with the
 // same mod_revision.
 type Observation struct {
@@ -2533,7 +2689,7 @@ type Observation struct {
 
 func (x *Observation) Reset() {
 	*x = Observation{}
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2545,7 +2701,7 @@ func (x *Observation) String() string {
 func (*Observation) ProtoMessage() {}
 
 func (x *Observation) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2558,7 +2714,7 @@ func (x *Observation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observation.ProtoReflect.Descriptor instead.
 func (*Observation) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{17}
+	return file_trivet_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Observation) GetCount() uint64 {
@@ -2615,7 +2771,7 @@ type EntryRange struct {
 
 func (x *EntryRange) Reset() {
 	*x = EntryRange{}
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2783,7 @@ func (x *EntryRange) String() string {
 func (*EntryRange) ProtoMessage() {}
 
 func (x *EntryRange) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2796,7 @@ func (x *EntryRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryRange.ProtoReflect.Descriptor instead.
 func (*EntryRange) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{18}
+	return file_trivet_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EntryRange) GetIndex() string {
@@ -2735,7 +2891,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2903,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2916,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{19}
+	return file_trivet_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Problem) GetCode() Code {
@@ -2883,7 +3039,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3051,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3064,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{20}
+	return file_trivet_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -2974,7 +3130,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3142,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3155,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{21}
+	return file_trivet_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Result) GetRevision() uint64 {
@@ -3301,7 +3457,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3469,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3482,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{22}
+	return file_trivet_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutResult) GetVersion() uint64 {
@@ -3360,7 +3516,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3528,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3541,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{23}
+	return file_trivet_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -3412,7 +3568,7 @@ type GetResult struct {
 
 func (x *GetResult) Reset() {
 	*x = GetResult{}
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3580,7 @@ func (x *GetResult) String() string {
 func (*GetResult) ProtoMessage() {}
 
 func (x *GetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3593,7 @@ func (x *GetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResult.ProtoReflect.Descriptor instead.
 func (*GetResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{24}
+	return file_trivet_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetResult) GetItem() *Item {
@@ -3460,7 +3616,7 @@ type RangeResult struct {
 
 func (x *RangeResult) Reset() {
 	*x = RangeResult{}
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3628,7 @@ func (x *RangeResult) String() string {
 func (*RangeResult) ProtoMessage() {}
 
 func (x *RangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3641,7 @@ func (x *RangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResult.ProtoReflect.Descriptor instead.
 func (*RangeResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{25}
+	return file_trivet_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RangeResult) GetItems() []*Item {
@@ -3518,7 +3674,7 @@ type AddResult struct {
 
 func (x *AddResult) Reset() {
 	*x = AddResult{}
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3686,7 @@ func (x *AddResult) String() string {
 func (*AddResult) ProtoMessage() {}
 
 func (x *AddResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3699,7 @@ func (x *AddResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResult.ProtoReflect.Descriptor instead.
 func (*AddResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{26}
+	return file_trivet_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AddResult) GetValue() int64 {
@@ -3563,7 +3719,7 @@ type TouchResult struct {
 
 func (x *TouchResult) Reset() {
 	*x = TouchResult{}
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3731,7 @@ func (x *TouchResult) String() string {
 func (*TouchResult) ProtoMessage() {}
 
 func (x *TouchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3744,7 @@ func (x *TouchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TouchResult.ProtoReflect.Descriptor instead.
 func (*TouchResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{27}
+	return file_trivet_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TouchResult) GetItem() *Item {
@@ -3616,7 +3772,7 @@ type PatchResult struct {
 
 func (x *PatchResult) Reset() {
 	*x = PatchResult{}
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3628,7 +3784,7 @@ func (x *PatchResult) String() string {
 func (*PatchResult) ProtoMessage() {}
 
 func (x *PatchResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3641,7 +3797,7 @@ func (x *PatchResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchResult.ProtoReflect.Descriptor instead.
 func (*PatchResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{28}
+	return file_trivet_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PatchResult) GetVersion() uint64 {
@@ -3674,7 +3830,7 @@ type JobResult struct {
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3686,7 +3842,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3699,7 +3855,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{29}
+	return file_trivet_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobResult) GetId() []byte {
@@ -3741,7 +3897,7 @@ type ReceiveResult struct {
 
 func (x *ReceiveResult) Reset() {
 	*x = ReceiveResult{}
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3909,7 @@ func (x *ReceiveResult) String() string {
 func (*ReceiveResult) ProtoMessage() {}
 
 func (x *ReceiveResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3922,7 @@ func (x *ReceiveResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResult.ProtoReflect.Descriptor instead.
 func (*ReceiveResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{30}
+	return file_trivet_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReceiveResult) GetJobs() []*Job {
@@ -3802,7 +3958,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +3970,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +3983,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{31}
+	return file_trivet_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Job) GetId() []byte {
@@ -3890,7 +4046,7 @@ type IndexResult struct {
 
 func (x *IndexResult) Reset() {
 	*x = IndexResult{}
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4058,7 @@ func (x *IndexResult) String() string {
 func (*IndexResult) ProtoMessage() {}
 
 func (x *IndexResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4071,7 @@ func (x *IndexResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexResult.ProtoReflect.Descriptor instead.
 func (*IndexResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{32}
+	return file_trivet_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *IndexResult) GetChanged() bool {
@@ -3935,7 +4091,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4103,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4116,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{33}
+	return file_trivet_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TxnResult) GetSucceeded() bool {
@@ -3990,7 +4146,7 @@ type LeaseResult struct {
 
 func (x *LeaseResult) Reset() {
 	*x = LeaseResult{}
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4158,7 @@ func (x *LeaseResult) String() string {
 func (*LeaseResult) ProtoMessage() {}
 
 func (x *LeaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4171,7 @@ func (x *LeaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResult.ProtoReflect.Descriptor instead.
 func (*LeaseResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{34}
+	return file_trivet_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LeaseResult) GetLease() uint64 {
@@ -4054,7 +4210,7 @@ type LockResult struct {
 
 func (x *LockResult) Reset() {
 	*x = LockResult{}
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4222,7 @@ func (x *LockResult) String() string {
 func (*LockResult) ProtoMessage() {}
 
 func (x *LockResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4235,7 @@ func (x *LockResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResult.ProtoReflect.Descriptor instead.
 func (*LockResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{35}
+	return file_trivet_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LockResult) GetHolder() *LockHolder {
@@ -4114,7 +4270,7 @@ type SessionResult struct {
 
 func (x *SessionResult) Reset() {
 	*x = SessionResult{}
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4126,7 +4282,7 @@ func (x *SessionResult) String() string {
 func (*SessionResult) ProtoMessage() {}
 
 func (x *SessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4139,7 +4295,7 @@ func (x *SessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResult.ProtoReflect.Descriptor instead.
 func (*SessionResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{36}
+	return file_trivet_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SessionResult) GetSession() uint64 {
@@ -4173,7 +4329,7 @@ type PoolResult struct {
 
 func (x *PoolResult) Reset() {
 	*x = PoolResult{}
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4185,7 +4341,7 @@ func (x *PoolResult) String() string {
 func (*PoolResult) ProtoMessage() {}
 
 func (x *PoolResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4198,7 +4354,7 @@ func (x *PoolResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolResult.ProtoReflect.Descriptor instead.
 func (*PoolResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{37}
+	return file_trivet_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PoolResult) GetCreated() bool {
@@ -4247,7 +4403,7 @@ type TokenResult struct {
 
 func (x *TokenResult) Reset() {
 	*x = TokenResult{}
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4415,7 @@ func (x *TokenResult) String() string {
 func (*TokenResult) ProtoMessage() {}
 
 func (x *TokenResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4428,7 @@ func (x *TokenResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenResult.ProtoReflect.Descriptor instead.
 func (*TokenResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{38}
+	return file_trivet_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TokenResult) GetToken() *APIToken {
@@ -4294,7 +4450,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4462,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4475,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{39}
+	return file_trivet_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BatchRequest) GetOps() []*BatchOp {
@@ -4356,7 +4512,7 @@ type BatchOp struct {
 
 func (x *BatchOp) Reset() {
 	*x = BatchOp{}
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4524,7 @@ func (x *BatchOp) String() string {
 func (*BatchOp) ProtoMessage() {}
 
 func (x *BatchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4537,7 @@ func (x *BatchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchOp.ProtoReflect.Descriptor instead.
 func (*BatchOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{40}
+	return file_trivet_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BatchOp) GetOp() *Op {
@@ -4424,7 +4580,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +4592,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +4605,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{41}
+	return file_trivet_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Query) GetIndex() string {
@@ -4477,7 +4633,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4645,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4658,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{42}
+	return file_trivet_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BatchResponse) GetRevision() uint64 {
@@ -4535,7 +4691,7 @@ type WatchFrame struct {
 
 func (x *WatchFrame) Reset() {
 	*x = WatchFrame{}
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4703,7 @@ func (x *WatchFrame) String() string {
 func (*WatchFrame) ProtoMessage() {}
 
 func (x *WatchFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4716,7 @@ func (x *WatchFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchFrame.ProtoReflect.Descriptor instead.
 func (*WatchFrame) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{43}
+	return file_trivet_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *WatchFrame) GetType() WatchFrame_Type {
@@ -4616,7 +4772,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4784,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4797,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{44}
+	return file_trivet_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *WatchEvent) GetItem() *Item {
@@ -4691,14 +4847,18 @@ type RangePage struct {
 	// prefixes are the common prefixes, if a delimiter was given.
 	Prefixes [][]byte `protobuf:"bytes,5,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	// check, if it was requested, is a Compare that holds while the page is unchanged, in base64url.
-	Check         string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	Check string `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	// examined is the number of documents that were read for a request with conditions.
+	Examined uint64 `protobuf:"varint,7,opt,name=examined,proto3" json:"examined,omitempty"`
+	// last is the last key that a listing with conditions examined, if there is a next page.
+	Last          []byte `protobuf:"bytes,8,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangePage) Reset() {
 	*x = RangePage{}
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4870,7 @@ func (x *RangePage) String() string {
 func (*RangePage) ProtoMessage() {}
 
 func (x *RangePage) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4883,7 @@ func (x *RangePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangePage.ProtoReflect.Descriptor instead.
 func (*RangePage) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{45}
+	return file_trivet_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RangePage) GetRevision() uint64 {
@@ -4768,6 +4928,20 @@ func (x *RangePage) GetCheck() string {
 	return ""
 }
 
+func (x *RangePage) GetExamined() uint64 {
+	if x != nil {
+		return x.Examined
+	}
+	return 0
+}
+
+func (x *RangePage) GetLast() []byte {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
 // Entry is the data of one log entry: a batch of commands.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4787,7 +4961,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4973,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4986,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{46}
+	return file_trivet_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Entry) GetClockMs() uint64 {
@@ -4903,7 +5077,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5089,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5102,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{47}
+	return file_trivet_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Command) GetCommand() isCommand_Command {
@@ -5477,7 +5651,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5489,7 +5663,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5502,7 +5676,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{48}
+	return file_trivet_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Guard) GetLock() []byte {
@@ -5545,7 +5719,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5731,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5744,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{49}
+	return file_trivet_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LeaseGrant) GetTtlMs() uint64 {
@@ -5597,7 +5771,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5783,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5796,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{50}
+	return file_trivet_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LeaseKeepAlive) GetLease() uint64 {
@@ -5642,7 +5816,7 @@ type LeaseRevoke struct {
 
 func (x *LeaseRevoke) Reset() {
 	*x = LeaseRevoke{}
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5654,7 +5828,7 @@ func (x *LeaseRevoke) String() string {
 func (*LeaseRevoke) ProtoMessage() {}
 
 func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5667,7 +5841,7 @@ func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRevoke.ProtoReflect.Descriptor instead.
 func (*LeaseRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{51}
+	return file_trivet_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LeaseRevoke) GetLease() uint64 {
@@ -5693,7 +5867,7 @@ type LockAcquire struct {
 
 func (x *LockAcquire) Reset() {
 	*x = LockAcquire{}
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5705,7 +5879,7 @@ func (x *LockAcquire) String() string {
 func (*LockAcquire) ProtoMessage() {}
 
 func (x *LockAcquire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5718,7 +5892,7 @@ func (x *LockAcquire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquire.ProtoReflect.Descriptor instead.
 func (*LockAcquire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{52}
+	return file_trivet_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LockAcquire) GetName() []byte {
@@ -5766,7 +5940,7 @@ type LockKeepAlive struct {
 
 func (x *LockKeepAlive) Reset() {
 	*x = LockKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5778,7 +5952,7 @@ func (x *LockKeepAlive) String() string {
 func (*LockKeepAlive) ProtoMessage() {}
 
 func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5791,7 +5965,7 @@ func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockKeepAlive.ProtoReflect.Descriptor instead.
 func (*LockKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{53}
+	return file_trivet_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LockKeepAlive) GetName() []byte {
@@ -5819,7 +5993,7 @@ type LockRelease struct {
 
 func (x *LockRelease) Reset() {
 	*x = LockRelease{}
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +6005,7 @@ func (x *LockRelease) String() string {
 func (*LockRelease) ProtoMessage() {}
 
 func (x *LockRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +6018,7 @@ func (x *LockRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRelease.ProtoReflect.Descriptor instead.
 func (*LockRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{54}
+	return file_trivet_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LockRelease) GetName() []byte {
@@ -5877,7 +6051,7 @@ type LockCancel struct {
 
 func (x *LockCancel) Reset() {
 	*x = LockCancel{}
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6063,7 @@ func (x *LockCancel) String() string {
 func (*LockCancel) ProtoMessage() {}
 
 func (x *LockCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6076,7 @@ func (x *LockCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockCancel.ProtoReflect.Descriptor instead.
 func (*LockCancel) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{55}
+	return file_trivet_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LockCancel) GetName() []byte {
@@ -5946,7 +6120,7 @@ type SessionOpen struct {
 
 func (x *SessionOpen) Reset() {
 	*x = SessionOpen{}
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5958,7 +6132,7 @@ func (x *SessionOpen) String() string {
 func (*SessionOpen) ProtoMessage() {}
 
 func (x *SessionOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5971,7 +6145,7 @@ func (x *SessionOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionOpen.ProtoReflect.Descriptor instead.
 func (*SessionOpen) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{56}
+	return file_trivet_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SessionOpen) GetTtlMs() uint64 {
@@ -5997,7 +6171,7 @@ type SessionKeepAlive struct {
 
 func (x *SessionKeepAlive) Reset() {
 	*x = SessionKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6009,7 +6183,7 @@ func (x *SessionKeepAlive) String() string {
 func (*SessionKeepAlive) ProtoMessage() {}
 
 func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6022,7 +6196,7 @@ func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionKeepAlive.ProtoReflect.Descriptor instead.
 func (*SessionKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{57}
+	return file_trivet_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SessionKeepAlive) GetSession() uint64 {
@@ -6041,7 +6215,7 @@ type SessionClose struct {
 
 func (x *SessionClose) Reset() {
 	*x = SessionClose{}
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6053,7 +6227,7 @@ func (x *SessionClose) String() string {
 func (*SessionClose) ProtoMessage() {}
 
 func (x *SessionClose) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6066,7 +6240,7 @@ func (x *SessionClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClose.ProtoReflect.Descriptor instead.
 func (*SessionClose) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{58}
+	return file_trivet_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SessionClose) GetSession() uint64 {
@@ -6097,7 +6271,7 @@ type PoolPut struct {
 
 func (x *PoolPut) Reset() {
 	*x = PoolPut{}
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6109,7 +6283,7 @@ func (x *PoolPut) String() string {
 func (*PoolPut) ProtoMessage() {}
 
 func (x *PoolPut) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6122,7 +6296,7 @@ func (x *PoolPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPut.ProtoReflect.Descriptor instead.
 func (*PoolPut) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{59}
+	return file_trivet_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PoolPut) GetName() []byte {
@@ -6178,7 +6352,7 @@ type PoolDelete struct {
 
 func (x *PoolDelete) Reset() {
 	*x = PoolDelete{}
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6190,7 +6364,7 @@ func (x *PoolDelete) String() string {
 func (*PoolDelete) ProtoMessage() {}
 
 func (x *PoolDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6203,7 +6377,7 @@ func (x *PoolDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDelete.ProtoReflect.Descriptor instead.
 func (*PoolDelete) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{60}
+	return file_trivet_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PoolDelete) GetName() []byte {
@@ -6240,7 +6414,7 @@ type PoolJoin struct {
 
 func (x *PoolJoin) Reset() {
 	*x = PoolJoin{}
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6252,7 +6426,7 @@ func (x *PoolJoin) String() string {
 func (*PoolJoin) ProtoMessage() {}
 
 func (x *PoolJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6265,7 +6439,7 @@ func (x *PoolJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolJoin.ProtoReflect.Descriptor instead.
 func (*PoolJoin) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{61}
+	return file_trivet_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PoolJoin) GetPool() []byte {
@@ -6341,7 +6515,7 @@ type PoolDrain struct {
 
 func (x *PoolDrain) Reset() {
 	*x = PoolDrain{}
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6353,7 +6527,7 @@ func (x *PoolDrain) String() string {
 func (*PoolDrain) ProtoMessage() {}
 
 func (x *PoolDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6366,7 +6540,7 @@ func (x *PoolDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDrain.ProtoReflect.Descriptor instead.
 func (*PoolDrain) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{62}
+	return file_trivet_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PoolDrain) GetPool() []byte {
@@ -6416,7 +6590,7 @@ type PoolLeave struct {
 
 func (x *PoolLeave) Reset() {
 	*x = PoolLeave{}
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6428,7 +6602,7 @@ func (x *PoolLeave) String() string {
 func (*PoolLeave) ProtoMessage() {}
 
 func (x *PoolLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6441,7 +6615,7 @@ func (x *PoolLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolLeave.ProtoReflect.Descriptor instead.
 func (*PoolLeave) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63}
+	return file_trivet_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PoolLeave) GetPool() []byte {
@@ -6477,7 +6651,7 @@ type PoolRelease struct {
 
 func (x *PoolRelease) Reset() {
 	*x = PoolRelease{}
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6663,7 @@ func (x *PoolRelease) String() string {
 func (*PoolRelease) ProtoMessage() {}
 
 func (x *PoolRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6676,7 @@ func (x *PoolRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolRelease.ProtoReflect.Descriptor instead.
 func (*PoolRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{64}
+	return file_trivet_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PoolRelease) GetPool() []byte {
@@ -6561,7 +6735,7 @@ type APIToken struct {
 
 func (x *APIToken) Reset() {
 	*x = APIToken{}
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6573,7 +6747,7 @@ func (x *APIToken) String() string {
 func (*APIToken) ProtoMessage() {}
 
 func (x *APIToken) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6586,7 +6760,7 @@ func (x *APIToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use APIToken.ProtoReflect.Descriptor instead.
 func (*APIToken) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{65}
+	return file_trivet_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *APIToken) GetId() uint64 {
@@ -6688,7 +6862,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +6874,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +6887,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66}
+	return file_trivet_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AccessRule) GetKind() AccessRule_Kind {
@@ -6761,7 +6935,7 @@ type TokenCreate struct {
 
 func (x *TokenCreate) Reset() {
 	*x = TokenCreate{}
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6947,7 @@ func (x *TokenCreate) String() string {
 func (*TokenCreate) ProtoMessage() {}
 
 func (x *TokenCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6960,7 @@ func (x *TokenCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenCreate.ProtoReflect.Descriptor instead.
 func (*TokenCreate) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{67}
+	return file_trivet_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TokenCreate) GetToken() *APIToken {
@@ -6826,7 +7000,7 @@ type TokenRevoke struct {
 
 func (x *TokenRevoke) Reset() {
 	*x = TokenRevoke{}
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +7012,7 @@ func (x *TokenRevoke) String() string {
 func (*TokenRevoke) ProtoMessage() {}
 
 func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +7025,7 @@ func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRevoke.ProtoReflect.Descriptor instead.
 func (*TokenRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{68}
+	return file_trivet_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TokenRevoke) GetId() uint64 {
@@ -6872,7 +7046,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6884,7 +7058,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6897,7 +7071,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{69}
+	return file_trivet_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TokenUse) GetId() uint64 {
@@ -6925,7 +7099,7 @@ type ReadReport struct {
 
 func (x *ReadReport) Reset() {
 	*x = ReadReport{}
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7111,7 @@ func (x *ReadReport) String() string {
 func (*ReadReport) ProtoMessage() {}
 
 func (x *ReadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7124,7 @@ func (x *ReadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReport.ProtoReflect.Descriptor instead.
 func (*ReadReport) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70}
+	return file_trivet_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadReport) GetKeys() [][]byte {
@@ -6970,7 +7144,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6982,7 +7156,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6995,7 +7169,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{71}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Compact) GetRevision() uint64 {
@@ -7016,7 +7190,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7028,7 +7202,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7041,7 +7215,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Advance) GetAtLeast() uint64 {
@@ -7066,7 +7240,7 @@ type IndexSpec struct {
 
 func (x *IndexSpec) Reset() {
 	*x = IndexSpec{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7078,7 +7252,7 @@ func (x *IndexSpec) String() string {
 func (*IndexSpec) ProtoMessage() {}
 
 func (x *IndexSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7091,7 +7265,7 @@ func (x *IndexSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexSpec.ProtoReflect.Descriptor instead.
 func (*IndexSpec) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IndexSpec) GetName() string {
@@ -7146,7 +7320,7 @@ type IndexField struct {
 
 func (x *IndexField) Reset() {
 	*x = IndexField{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7332,7 @@ func (x *IndexField) String() string {
 func (*IndexField) ProtoMessage() {}
 
 func (x *IndexField) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7345,7 @@ func (x *IndexField) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexField.ProtoReflect.Descriptor instead.
 func (*IndexField) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *IndexField) GetField() string {
@@ -7218,7 +7392,7 @@ type IndexDrop struct {
 
 func (x *IndexDrop) Reset() {
 	*x = IndexDrop{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7230,7 +7404,7 @@ func (x *IndexDrop) String() string {
 func (*IndexDrop) ProtoMessage() {}
 
 func (x *IndexDrop) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7243,7 +7417,7 @@ func (x *IndexDrop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDrop.ProtoReflect.Descriptor instead.
 func (*IndexDrop) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *IndexDrop) GetName() string {
@@ -7269,7 +7443,7 @@ type QuotaSet struct {
 
 func (x *QuotaSet) Reset() {
 	*x = QuotaSet{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7281,7 +7455,7 @@ func (x *QuotaSet) String() string {
 func (*QuotaSet) ProtoMessage() {}
 
 func (x *QuotaSet) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7294,7 +7468,7 @@ func (x *QuotaSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSet.ProtoReflect.Descriptor instead.
 func (*QuotaSet) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *QuotaSet) GetPrefix() []byte {
@@ -7342,7 +7516,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7354,7 +7528,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7367,7 +7541,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Expire) GetBuildKeys() uint32 {
@@ -7404,7 +7578,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7416,7 +7590,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7429,7 +7603,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -7471,7 +7645,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7657,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7670,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -7536,7 +7710,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7548,7 +7722,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7561,7 +7735,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -7592,7 +7766,7 @@ type Marker struct {
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7604,7 +7778,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7617,7 +7791,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -7674,7 +7848,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7686,7 +7860,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7699,7 +7873,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -7753,7 +7927,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7765,7 +7939,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7778,7 +7952,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Capacity) GetQuotaBytes() uint64 {
@@ -7853,7 +8027,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7865,7 +8039,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7878,7 +8052,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Resources) GetMemoryBytes() uint64 {
@@ -7970,7 +8144,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7982,7 +8156,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7995,7 +8169,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -8245,7 +8419,7 @@ type SnapshotStale struct {
 
 func (x *SnapshotStale) Reset() {
 	*x = SnapshotStale{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8257,7 +8431,7 @@ func (x *SnapshotStale) String() string {
 func (*SnapshotStale) ProtoMessage() {}
 
 func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8270,7 +8444,7 @@ func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotStale.ProtoReflect.Descriptor instead.
 func (*SnapshotStale) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotStale) GetKey() []byte {
@@ -8312,7 +8486,7 @@ type SnapshotQuota struct {
 
 func (x *SnapshotQuota) Reset() {
 	*x = SnapshotQuota{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8324,7 +8498,7 @@ func (x *SnapshotQuota) String() string {
 func (*SnapshotQuota) ProtoMessage() {}
 
 func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8337,7 +8511,7 @@ func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotQuota.ProtoReflect.Descriptor instead.
 func (*SnapshotQuota) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotQuota) GetPrefix() []byte {
@@ -8437,7 +8611,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8449,7 +8623,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8462,7 +8636,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -8605,7 +8779,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8617,7 +8791,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8630,7 +8804,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -8729,7 +8903,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8741,7 +8915,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8754,7 +8928,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -8802,7 +8976,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8814,7 +8988,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8827,7 +9001,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -8934,7 +9108,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8946,7 +9120,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8959,7 +9133,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -9030,7 +9204,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9042,7 +9216,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9055,7 +9229,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -9091,7 +9265,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9103,7 +9277,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9116,7 +9290,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -9156,7 +9330,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9168,7 +9342,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9181,7 +9355,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -9248,7 +9422,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9260,7 +9434,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9273,7 +9447,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -9352,7 +9526,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9364,7 +9538,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9377,7 +9551,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -9429,7 +9603,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9441,7 +9615,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9454,7 +9628,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -9523,7 +9697,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9535,7 +9709,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9548,7 +9722,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -9617,7 +9791,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9629,7 +9803,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9642,7 +9816,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -9688,7 +9862,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9700,7 +9874,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9713,7 +9887,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -9833,7 +10007,7 @@ type Introduction struct {
 
 func (x *Introduction) Reset() {
 	*x = Introduction{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9845,7 +10019,7 @@ func (x *Introduction) String() string {
 func (*Introduction) ProtoMessage() {}
 
 func (x *Introduction) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9858,7 +10032,7 @@ func (x *Introduction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Introduction.ProtoReflect.Descriptor instead.
 func (*Introduction) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Introduction) GetId() string {
@@ -9946,7 +10120,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9958,7 +10132,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9971,7 +10145,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -10116,7 +10290,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10128,7 +10302,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10141,7 +10315,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -10199,7 +10373,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10211,7 +10385,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10224,7 +10398,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -10306,7 +10480,7 @@ type Accusation struct {
 
 func (x *Accusation) Reset() {
 	*x = Accusation{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10318,7 +10492,7 @@ func (x *Accusation) String() string {
 func (*Accusation) ProtoMessage() {}
 
 func (x *Accusation) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10331,7 +10505,7 @@ func (x *Accusation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
 func (*Accusation) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Accusation) GetMember() string {
@@ -10377,7 +10551,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10389,7 +10563,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10402,7 +10576,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -10456,7 +10630,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10468,7 +10642,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10481,7 +10655,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -10542,7 +10716,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10554,7 +10728,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10567,7 +10741,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -10629,7 +10803,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10641,7 +10815,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10654,7 +10828,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -10847,7 +11021,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10859,7 +11033,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10872,7 +11046,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -11055,7 +11229,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11067,7 +11241,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11080,7 +11254,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -11106,7 +11280,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11118,7 +11292,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11131,7 +11305,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -11174,7 +11348,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11186,7 +11360,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11199,7 +11373,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -11224,7 +11398,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11236,7 +11410,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11249,7 +11423,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -11297,7 +11471,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11309,7 +11483,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11322,7 +11496,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -11342,7 +11516,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11354,7 +11528,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11367,7 +11541,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -11391,7 +11565,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11403,7 +11577,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11416,7 +11590,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -11449,7 +11623,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11461,7 +11635,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11474,7 +11648,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -11502,7 +11676,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11514,7 +11688,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11527,7 +11701,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -11578,7 +11752,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11590,7 +11764,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11603,7 +11777,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -11645,7 +11819,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11657,7 +11831,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11670,7 +11844,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -11744,7 +11918,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11756,7 +11930,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11769,7 +11943,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -11926,7 +12100,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11938,7 +12112,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11951,7 +12125,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -12105,7 +12279,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12117,7 +12291,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12130,7 +12304,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -12153,7 +12327,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12165,7 +12339,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12178,7 +12352,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -12239,7 +12413,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12251,7 +12425,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12264,7 +12438,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -12377,7 +12551,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12389,7 +12563,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12402,7 +12576,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128}
+	return file_trivet_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -12423,7 +12597,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12435,7 +12609,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12448,7 +12622,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{129}
+	return file_trivet_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -12480,7 +12654,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12492,7 +12666,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[130]
+	mi := &file_trivet_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12505,7 +12679,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{130}
+	return file_trivet_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -12540,7 +12714,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[131]
+	mi := &file_trivet_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12552,7 +12726,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[131]
+	mi := &file_trivet_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12565,7 +12739,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{131}
+	return file_trivet_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -12605,7 +12779,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[132]
+	mi := &file_trivet_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12617,7 +12791,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[132]
+	mi := &file_trivet_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12630,7 +12804,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{132}
+	return file_trivet_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -12712,7 +12886,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[133]
+	mi := &file_trivet_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12724,7 +12898,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[133]
+	mi := &file_trivet_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12737,7 +12911,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{133}
+	return file_trivet_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -12803,7 +12977,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[134]
+	mi := &file_trivet_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12815,7 +12989,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[134]
+	mi := &file_trivet_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12828,7 +13002,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{134}
+	return file_trivet_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12874,7 +13048,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\tevictable\x18\a \x01(\bR\tevictable\"2\n" +
 	"\bKeyRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xdf\x03\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\x91\x04\n" +
 	"\x02Op\x12$\n" +
 	"\x03put\x18\x01 \x01(\v2\x10.trivet.v1.PutOpH\x00R\x03put\x12-\n" +
 	"\x06delete\x18\x02 \x01(\v2\x13.trivet.v1.DeleteOpH\x00R\x06delete\x12$\n" +
@@ -12887,7 +13061,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\aenqueue\x18\t \x01(\v2\x14.trivet.v1.EnqueueOpH\x00R\aenqueue\x12$\n" +
 	"\x03job\x18\n" +
 	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
-	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
+	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceive\x120\n" +
+	"\arequire\x18\f \x01(\v2\x14.trivet.v1.RequireOpH\x00R\arequireB\x04\n" +
 	"\x02op\"\xf1\x02\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
@@ -12912,6 +13087,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04prev\x18\x03 \x01(\bR\x04prev\x12;\n" +
 	"\fprecondition\x18\x04 \x01(\v2\x17.trivet.v1.PreconditionR\fprecondition\"\x19\n" +
 	"\x05GetOp\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\"\x1d\n" +
+	"\tRequireOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"\x85\x04\n" +
 	"\aRangeOp\x12)\n" +
 	"\x05range\x18\x01 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x12\x14\n" +
@@ -13013,7 +13190,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06EXISTS\x10\x02\x12\n" +
 	"\n" +
-	"\x06ABSENT\x10\x03\"\xb9\x04\n" +
+	"\x06ABSENT\x10\x03\"\x87\x05\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x121\n" +
@@ -13024,7 +13201,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"or_missing\x18\a \x01(\bR\torMissing\x12\x14\n" +
 	"\x05field\x18\b \x01(\tR\x05field\x124\n" +
-	"\tunchanged\x18\t \x01(\v2\x16.trivet.v1.ObservationR\tunchanged\"g\n" +
+	"\tunchanged\x18\t \x01(\v2\x16.trivet.v1.ObservationR\tunchanged\x12*\n" +
+	"\x05where\x18\n" +
+	" \x03(\v2\x14.trivet.v1.ConditionR\x05where\"g\n" +
 	"\x06Target\x12\t\n" +
 	"\x05VALUE\x10\x00\x12\v\n" +
 	"\aVERSION\x10\x01\x12\x13\n" +
@@ -13032,7 +13211,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\fMOD_REVISION\x10\x03\x12\t\n" +
 	"\x05LEASE\x10\x04\x12\t\n" +
 	"\x05FIELD\x10\x05\x12\b\n" +
-	"\x04TIME\x10\x06\"\x82\x01\n" +
+	"\x04TIME\x10\x06\"\xa4\x01\n" +
 	"\bRelation\x12\t\n" +
 	"\x05EQUAL\x10\x00\x12\r\n" +
 	"\tNOT_EQUAL\x10\x01\x12\b\n" +
@@ -13041,7 +13220,17 @@ const file_trivet_proto_rawDesc = "" +
 	"\aGREATER\x10\x04\x12\x14\n" +
 	"\x10GREATER_OR_EQUAL\x10\x05\x12\v\n" +
 	"\aIS_NULL\x10\x06\x12\x0f\n" +
-	"\vIS_NOT_NULL\x10\a\"\xd8\x01\n" +
+	"\vIS_NOT_NULL\x10\a\x12\x06\n" +
+	"\x02IN\x10\b\x12\n" +
+	"\n" +
+	"\x06PREFIX\x10\t\x12\f\n" +
+	"\bCONTAINS\x10\n" +
+	"\"\x84\x01\n" +
+	"\tCondition\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\bR\x04time\x127\n" +
+	"\brelation\x18\x03 \x01(\x0e2\x1b.trivet.v1.Compare.RelationR\brelation\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\"\xd8\x01\n" +
 	"\vObservation\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12/\n" +
@@ -13207,14 +13396,16 @@ const file_trivet_proto_rawDesc = "" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x18\n" +
 	"\aexpired\x18\x03 \x01(\bR\aexpired\x12#\n" +
 	"\x04prev\x18\x04 \x01(\v2\x0f.trivet.v1.ItemR\x04prev\x12\x18\n" +
-	"\aevicted\x18\x05 \x01(\bR\aevicted\"\xaa\x01\n" +
+	"\aevicted\x18\x05 \x01(\bR\aevicted\"\xda\x01\n" +
 	"\tRangePage\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12%\n" +
 	"\x05items\x18\x02 \x03(\v2\x0f.trivet.v1.ItemR\x05items\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x1a\n" +
 	"\bprefixes\x18\x05 \x03(\fR\bprefixes\x12\x14\n" +
-	"\x05check\x18\x06 \x01(\tR\x05check\"\x91\x01\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\x12\x1a\n" +
+	"\bexamined\x18\a \x01(\x04R\bexamined\x12\x12\n" +
+	"\x04last\x18\b \x01(\fR\x04last\"\x91\x01\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
 	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\x12\x17\n" +
@@ -14000,7 +14191,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -14021,332 +14212,337 @@ var file_trivet_proto_goTypes = []any{
 	(*PutOp)(nil),                 // 16: trivet.v1.PutOp
 	(*DeleteOp)(nil),              // 17: trivet.v1.DeleteOp
 	(*GetOp)(nil),                 // 18: trivet.v1.GetOp
-	(*RangeOp)(nil),               // 19: trivet.v1.RangeOp
-	(*AddOp)(nil),                 // 20: trivet.v1.AddOp
-	(*TouchOp)(nil),               // 21: trivet.v1.TouchOp
-	(*PatchOp)(nil),               // 22: trivet.v1.PatchOp
-	(*Increment)(nil),             // 23: trivet.v1.Increment
-	(*EnqueueOp)(nil),             // 24: trivet.v1.EnqueueOp
-	(*JobOp)(nil),                 // 25: trivet.v1.JobOp
-	(*ReceiveOp)(nil),             // 26: trivet.v1.ReceiveOp
-	(*TxnOp)(nil),                 // 27: trivet.v1.TxnOp
-	(*Precondition)(nil),          // 28: trivet.v1.Precondition
-	(*Compare)(nil),               // 29: trivet.v1.Compare
-	(*Observation)(nil),           // 30: trivet.v1.Observation
-	(*EntryRange)(nil),            // 31: trivet.v1.EntryRange
-	(*Problem)(nil),               // 32: trivet.v1.Problem
-	(*LockHolder)(nil),            // 33: trivet.v1.LockHolder
-	(*Result)(nil),                // 34: trivet.v1.Result
-	(*PutResult)(nil),             // 35: trivet.v1.PutResult
-	(*DeleteResult)(nil),          // 36: trivet.v1.DeleteResult
-	(*GetResult)(nil),             // 37: trivet.v1.GetResult
-	(*RangeResult)(nil),           // 38: trivet.v1.RangeResult
-	(*AddResult)(nil),             // 39: trivet.v1.AddResult
-	(*TouchResult)(nil),           // 40: trivet.v1.TouchResult
-	(*PatchResult)(nil),           // 41: trivet.v1.PatchResult
-	(*JobResult)(nil),             // 42: trivet.v1.JobResult
-	(*ReceiveResult)(nil),         // 43: trivet.v1.ReceiveResult
-	(*Job)(nil),                   // 44: trivet.v1.Job
-	(*IndexResult)(nil),           // 45: trivet.v1.IndexResult
-	(*TxnResult)(nil),             // 46: trivet.v1.TxnResult
-	(*LeaseResult)(nil),           // 47: trivet.v1.LeaseResult
-	(*LockResult)(nil),            // 48: trivet.v1.LockResult
-	(*SessionResult)(nil),         // 49: trivet.v1.SessionResult
-	(*PoolResult)(nil),            // 50: trivet.v1.PoolResult
-	(*TokenResult)(nil),           // 51: trivet.v1.TokenResult
-	(*BatchRequest)(nil),          // 52: trivet.v1.BatchRequest
-	(*BatchOp)(nil),               // 53: trivet.v1.BatchOp
-	(*Query)(nil),                 // 54: trivet.v1.Query
-	(*BatchResponse)(nil),         // 55: trivet.v1.BatchResponse
-	(*WatchFrame)(nil),            // 56: trivet.v1.WatchFrame
-	(*WatchEvent)(nil),            // 57: trivet.v1.WatchEvent
-	(*RangePage)(nil),             // 58: trivet.v1.RangePage
-	(*Entry)(nil),                 // 59: trivet.v1.Entry
-	(*Command)(nil),               // 60: trivet.v1.Command
-	(*Guard)(nil),                 // 61: trivet.v1.Guard
-	(*LeaseGrant)(nil),            // 62: trivet.v1.LeaseGrant
-	(*LeaseKeepAlive)(nil),        // 63: trivet.v1.LeaseKeepAlive
-	(*LeaseRevoke)(nil),           // 64: trivet.v1.LeaseRevoke
-	(*LockAcquire)(nil),           // 65: trivet.v1.LockAcquire
-	(*LockKeepAlive)(nil),         // 66: trivet.v1.LockKeepAlive
-	(*LockRelease)(nil),           // 67: trivet.v1.LockRelease
-	(*LockCancel)(nil),            // 68: trivet.v1.LockCancel
-	(*SessionOpen)(nil),           // 69: trivet.v1.SessionOpen
-	(*SessionKeepAlive)(nil),      // 70: trivet.v1.SessionKeepAlive
-	(*SessionClose)(nil),          // 71: trivet.v1.SessionClose
-	(*PoolPut)(nil),               // 72: trivet.v1.PoolPut
-	(*PoolDelete)(nil),            // 73: trivet.v1.PoolDelete
-	(*PoolJoin)(nil),              // 74: trivet.v1.PoolJoin
-	(*PoolDrain)(nil),             // 75: trivet.v1.PoolDrain
-	(*PoolLeave)(nil),             // 76: trivet.v1.PoolLeave
-	(*PoolRelease)(nil),           // 77: trivet.v1.PoolRelease
-	(*APIToken)(nil),              // 78: trivet.v1.APIToken
-	(*AccessRule)(nil),            // 79: trivet.v1.AccessRule
-	(*TokenCreate)(nil),           // 80: trivet.v1.TokenCreate
-	(*TokenRevoke)(nil),           // 81: trivet.v1.TokenRevoke
-	(*TokenUse)(nil),              // 82: trivet.v1.TokenUse
-	(*ReadReport)(nil),            // 83: trivet.v1.ReadReport
-	(*Compact)(nil),               // 84: trivet.v1.Compact
-	(*Advance)(nil),               // 85: trivet.v1.Advance
-	(*IndexSpec)(nil),             // 86: trivet.v1.IndexSpec
-	(*IndexField)(nil),            // 87: trivet.v1.IndexField
-	(*IndexDrop)(nil),             // 88: trivet.v1.IndexDrop
-	(*QuotaSet)(nil),              // 89: trivet.v1.QuotaSet
-	(*Expire)(nil),                // 90: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 91: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 92: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 93: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 94: trivet.v1.Marker
-	(*Settings)(nil),              // 95: trivet.v1.Settings
-	(*Capacity)(nil),              // 96: trivet.v1.Capacity
-	(*Resources)(nil),             // 97: trivet.v1.Resources
-	(*SnapshotRecord)(nil),        // 98: trivet.v1.SnapshotRecord
-	(*SnapshotStale)(nil),         // 99: trivet.v1.SnapshotStale
-	(*SnapshotQuota)(nil),         // 100: trivet.v1.SnapshotQuota
-	(*SnapshotHeader)(nil),        // 101: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 102: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 103: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 104: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 105: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 106: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 107: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 108: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 109: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 110: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 111: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 112: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 113: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 114: trivet.v1.Hello
-	(*Introduction)(nil),          // 115: trivet.v1.Introduction
-	(*HelloReply)(nil),            // 116: trivet.v1.HelloReply
-	(*Progress)(nil),              // 117: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 118: trivet.v1.ProgressRecord
-	(*Accusation)(nil),            // 119: trivet.v1.Accusation
-	(*AppendRequest)(nil),         // 120: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 121: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 122: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 123: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 124: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 125: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 126: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 127: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 128: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 129: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 130: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 131: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 132: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 133: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 134: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 135: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 136: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 137: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 138: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 139: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 140: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 141: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 142: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 143: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 144: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 145: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 146: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 147: trivet.v1.ConfiguredMember
-	nil,                           // 148: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 149: trivet.v1.ProgressRecord.PeersEntry
+	(*RequireOp)(nil),             // 19: trivet.v1.RequireOp
+	(*RangeOp)(nil),               // 20: trivet.v1.RangeOp
+	(*AddOp)(nil),                 // 21: trivet.v1.AddOp
+	(*TouchOp)(nil),               // 22: trivet.v1.TouchOp
+	(*PatchOp)(nil),               // 23: trivet.v1.PatchOp
+	(*Increment)(nil),             // 24: trivet.v1.Increment
+	(*EnqueueOp)(nil),             // 25: trivet.v1.EnqueueOp
+	(*JobOp)(nil),                 // 26: trivet.v1.JobOp
+	(*ReceiveOp)(nil),             // 27: trivet.v1.ReceiveOp
+	(*TxnOp)(nil),                 // 28: trivet.v1.TxnOp
+	(*Precondition)(nil),          // 29: trivet.v1.Precondition
+	(*Compare)(nil),               // 30: trivet.v1.Compare
+	(*Condition)(nil),             // 31: trivet.v1.Condition
+	(*Observation)(nil),           // 32: trivet.v1.Observation
+	(*EntryRange)(nil),            // 33: trivet.v1.EntryRange
+	(*Problem)(nil),               // 34: trivet.v1.Problem
+	(*LockHolder)(nil),            // 35: trivet.v1.LockHolder
+	(*Result)(nil),                // 36: trivet.v1.Result
+	(*PutResult)(nil),             // 37: trivet.v1.PutResult
+	(*DeleteResult)(nil),          // 38: trivet.v1.DeleteResult
+	(*GetResult)(nil),             // 39: trivet.v1.GetResult
+	(*RangeResult)(nil),           // 40: trivet.v1.RangeResult
+	(*AddResult)(nil),             // 41: trivet.v1.AddResult
+	(*TouchResult)(nil),           // 42: trivet.v1.TouchResult
+	(*PatchResult)(nil),           // 43: trivet.v1.PatchResult
+	(*JobResult)(nil),             // 44: trivet.v1.JobResult
+	(*ReceiveResult)(nil),         // 45: trivet.v1.ReceiveResult
+	(*Job)(nil),                   // 46: trivet.v1.Job
+	(*IndexResult)(nil),           // 47: trivet.v1.IndexResult
+	(*TxnResult)(nil),             // 48: trivet.v1.TxnResult
+	(*LeaseResult)(nil),           // 49: trivet.v1.LeaseResult
+	(*LockResult)(nil),            // 50: trivet.v1.LockResult
+	(*SessionResult)(nil),         // 51: trivet.v1.SessionResult
+	(*PoolResult)(nil),            // 52: trivet.v1.PoolResult
+	(*TokenResult)(nil),           // 53: trivet.v1.TokenResult
+	(*BatchRequest)(nil),          // 54: trivet.v1.BatchRequest
+	(*BatchOp)(nil),               // 55: trivet.v1.BatchOp
+	(*Query)(nil),                 // 56: trivet.v1.Query
+	(*BatchResponse)(nil),         // 57: trivet.v1.BatchResponse
+	(*WatchFrame)(nil),            // 58: trivet.v1.WatchFrame
+	(*WatchEvent)(nil),            // 59: trivet.v1.WatchEvent
+	(*RangePage)(nil),             // 60: trivet.v1.RangePage
+	(*Entry)(nil),                 // 61: trivet.v1.Entry
+	(*Command)(nil),               // 62: trivet.v1.Command
+	(*Guard)(nil),                 // 63: trivet.v1.Guard
+	(*LeaseGrant)(nil),            // 64: trivet.v1.LeaseGrant
+	(*LeaseKeepAlive)(nil),        // 65: trivet.v1.LeaseKeepAlive
+	(*LeaseRevoke)(nil),           // 66: trivet.v1.LeaseRevoke
+	(*LockAcquire)(nil),           // 67: trivet.v1.LockAcquire
+	(*LockKeepAlive)(nil),         // 68: trivet.v1.LockKeepAlive
+	(*LockRelease)(nil),           // 69: trivet.v1.LockRelease
+	(*LockCancel)(nil),            // 70: trivet.v1.LockCancel
+	(*SessionOpen)(nil),           // 71: trivet.v1.SessionOpen
+	(*SessionKeepAlive)(nil),      // 72: trivet.v1.SessionKeepAlive
+	(*SessionClose)(nil),          // 73: trivet.v1.SessionClose
+	(*PoolPut)(nil),               // 74: trivet.v1.PoolPut
+	(*PoolDelete)(nil),            // 75: trivet.v1.PoolDelete
+	(*PoolJoin)(nil),              // 76: trivet.v1.PoolJoin
+	(*PoolDrain)(nil),             // 77: trivet.v1.PoolDrain
+	(*PoolLeave)(nil),             // 78: trivet.v1.PoolLeave
+	(*PoolRelease)(nil),           // 79: trivet.v1.PoolRelease
+	(*APIToken)(nil),              // 80: trivet.v1.APIToken
+	(*AccessRule)(nil),            // 81: trivet.v1.AccessRule
+	(*TokenCreate)(nil),           // 82: trivet.v1.TokenCreate
+	(*TokenRevoke)(nil),           // 83: trivet.v1.TokenRevoke
+	(*TokenUse)(nil),              // 84: trivet.v1.TokenUse
+	(*ReadReport)(nil),            // 85: trivet.v1.ReadReport
+	(*Compact)(nil),               // 86: trivet.v1.Compact
+	(*Advance)(nil),               // 87: trivet.v1.Advance
+	(*IndexSpec)(nil),             // 88: trivet.v1.IndexSpec
+	(*IndexField)(nil),            // 89: trivet.v1.IndexField
+	(*IndexDrop)(nil),             // 90: trivet.v1.IndexDrop
+	(*QuotaSet)(nil),              // 91: trivet.v1.QuotaSet
+	(*Expire)(nil),                // 92: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 93: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 94: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 95: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 96: trivet.v1.Marker
+	(*Settings)(nil),              // 97: trivet.v1.Settings
+	(*Capacity)(nil),              // 98: trivet.v1.Capacity
+	(*Resources)(nil),             // 99: trivet.v1.Resources
+	(*SnapshotRecord)(nil),        // 100: trivet.v1.SnapshotRecord
+	(*SnapshotStale)(nil),         // 101: trivet.v1.SnapshotStale
+	(*SnapshotQuota)(nil),         // 102: trivet.v1.SnapshotQuota
+	(*SnapshotHeader)(nil),        // 103: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 104: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 105: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 106: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 107: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 108: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 109: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 110: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 111: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 112: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 113: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 114: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 115: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 116: trivet.v1.Hello
+	(*Introduction)(nil),          // 117: trivet.v1.Introduction
+	(*HelloReply)(nil),            // 118: trivet.v1.HelloReply
+	(*Progress)(nil),              // 119: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 120: trivet.v1.ProgressRecord
+	(*Accusation)(nil),            // 121: trivet.v1.Accusation
+	(*AppendRequest)(nil),         // 122: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 123: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 124: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 125: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 126: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 127: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 128: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 129: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 130: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 131: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 132: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 133: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 134: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 135: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 136: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 137: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 138: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 139: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 140: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 141: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 142: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 143: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 144: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 145: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 146: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 147: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 148: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 149: trivet.v1.ConfiguredMember
+	nil,                           // 150: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 151: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
 	17,  // 1: trivet.v1.Op.delete:type_name -> trivet.v1.DeleteOp
 	18,  // 2: trivet.v1.Op.get:type_name -> trivet.v1.GetOp
-	19,  // 3: trivet.v1.Op.range:type_name -> trivet.v1.RangeOp
-	20,  // 4: trivet.v1.Op.add:type_name -> trivet.v1.AddOp
-	27,  // 5: trivet.v1.Op.txn:type_name -> trivet.v1.TxnOp
-	21,  // 6: trivet.v1.Op.touch:type_name -> trivet.v1.TouchOp
-	22,  // 7: trivet.v1.Op.patch:type_name -> trivet.v1.PatchOp
-	24,  // 8: trivet.v1.Op.enqueue:type_name -> trivet.v1.EnqueueOp
-	25,  // 9: trivet.v1.Op.job:type_name -> trivet.v1.JobOp
-	26,  // 10: trivet.v1.Op.receive:type_name -> trivet.v1.ReceiveOp
-	28,  // 11: trivet.v1.PutOp.precondition:type_name -> trivet.v1.Precondition
-	14,  // 12: trivet.v1.DeleteOp.range:type_name -> trivet.v1.KeyRange
-	28,  // 13: trivet.v1.DeleteOp.precondition:type_name -> trivet.v1.Precondition
-	14,  // 14: trivet.v1.RangeOp.range:type_name -> trivet.v1.KeyRange
-	1,   // 15: trivet.v1.RangeOp.sort:type_name -> trivet.v1.RangeOp.Sort
-	23,  // 16: trivet.v1.PatchOp.add:type_name -> trivet.v1.Increment
-	28,  // 17: trivet.v1.PatchOp.precondition:type_name -> trivet.v1.Precondition
-	2,   // 18: trivet.v1.JobOp.action:type_name -> trivet.v1.JobOp.Action
-	29,  // 19: trivet.v1.TxnOp.if:type_name -> trivet.v1.Compare
-	15,  // 20: trivet.v1.TxnOp.then:type_name -> trivet.v1.Op
-	15,  // 21: trivet.v1.TxnOp.else:type_name -> trivet.v1.Op
-	3,   // 22: trivet.v1.Precondition.kind:type_name -> trivet.v1.Precondition.Kind
-	14,  // 23: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
-	4,   // 24: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
-	5,   // 25: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
-	30,  // 26: trivet.v1.Compare.unchanged:type_name -> trivet.v1.Observation
-	31,  // 27: trivet.v1.Observation.entries:type_name -> trivet.v1.EntryRange
-	14,  // 28: trivet.v1.Observation.next_keys:type_name -> trivet.v1.KeyRange
-	31,  // 29: trivet.v1.Observation.next_entries:type_name -> trivet.v1.EntryRange
-	0,   // 30: trivet.v1.Problem.code:type_name -> trivet.v1.Code
-	33,  // 31: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
-	0,   // 32: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
-	32,  // 33: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
-	35,  // 34: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
-	36,  // 35: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
-	37,  // 36: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
-	38,  // 37: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
-	39,  // 38: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
-	46,  // 39: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
-	47,  // 40: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
-	48,  // 41: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
-	49,  // 42: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
-	50,  // 43: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
-	51,  // 44: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
-	40,  // 45: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
-	41,  // 46: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
-	42,  // 47: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
-	43,  // 48: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
-	45,  // 49: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
-	58,  // 50: trivet.v1.Result.page:type_name -> trivet.v1.RangePage
-	13,  // 51: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
-	13,  // 52: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
-	13,  // 53: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
-	13,  // 54: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
-	13,  // 55: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
-	44,  // 56: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
-	34,  // 57: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
-	33,  // 58: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
-	78,  // 59: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
-	53,  // 60: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
-	15,  // 61: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
-	61,  // 62: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
-	54,  // 63: trivet.v1.BatchOp.query:type_name -> trivet.v1.Query
-	34,  // 64: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
-	6,   // 65: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
-	57,  // 66: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
-	13,  // 67: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
-	32,  // 68: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
-	13,  // 69: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
-	13,  // 70: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
-	13,  // 71: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
-	60,  // 72: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
-	15,  // 73: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	94,  // 74: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
-	62,  // 75: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
-	63,  // 76: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
-	64,  // 77: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
-	65,  // 78: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
-	66,  // 79: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
-	67,  // 80: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
-	68,  // 81: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
-	69,  // 82: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
-	70,  // 83: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
-	71,  // 84: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	90,  // 85: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	91,  // 86: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	92,  // 87: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	93,  // 88: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
-	72,  // 89: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
-	73,  // 90: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
-	74,  // 91: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
-	75,  // 92: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
-	76,  // 93: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
-	77,  // 94: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
-	80,  // 95: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
-	81,  // 96: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
-	82,  // 97: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	84,  // 98: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	85,  // 99: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	86,  // 100: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
-	88,  // 101: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	89,  // 102: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
-	83,  // 103: trivet.v1.Command.read_report:type_name -> trivet.v1.ReadReport
-	61,  // 104: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	79,  // 105: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 106: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 107: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	78,  // 108: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	87,  // 109: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 110: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	95,  // 111: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	96,  // 112: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	101, // 113: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	102, // 114: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	103, // 115: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	113, // 116: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	104, // 117: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	106, // 118: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	108, // 119: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	109, // 120: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	110, // 121: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	111, // 122: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	112, // 123: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	78,  // 124: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	105, // 125: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	100, // 126: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	99,  // 127: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
-	95,  // 128: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	86,  // 129: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 130: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 131: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	33,  // 132: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	107, // 133: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	33,  // 134: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	34,  // 135: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	72,  // 136: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	117, // 137: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	117, // 138: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	115, // 139: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
-	117, // 140: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
-	11,  // 141: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	148, // 142: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	117, // 143: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	117, // 144: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	117, // 145: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
-	117, // 146: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
-	149, // 147: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	117, // 148: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	117, // 149: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	115, // 150: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
-	119, // 151: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
-	117, // 152: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
-	117, // 153: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
-	121, // 154: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	125, // 155: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	127, // 156: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	129, // 157: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	131, // 158: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	135, // 159: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	133, // 160: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	143, // 161: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	145, // 162: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	141, // 163: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	138, // 164: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	126, // 165: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	128, // 166: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	130, // 167: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	132, // 168: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	137, // 169: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	134, // 170: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	144, // 171: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	146, // 172: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	142, // 173: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	140, // 174: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	34,  // 175: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	32,  // 176: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	32,  // 177: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	115, // 178: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
-	136, // 179: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	117, // 180: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	97,  // 181: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	139, // 182: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	139, // 183: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 184: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	32,  // 185: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	147, // 186: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	117, // 187: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	188, // [188:188] is the sub-list for method output_type
-	188, // [188:188] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	20,  // 3: trivet.v1.Op.range:type_name -> trivet.v1.RangeOp
+	21,  // 4: trivet.v1.Op.add:type_name -> trivet.v1.AddOp
+	28,  // 5: trivet.v1.Op.txn:type_name -> trivet.v1.TxnOp
+	22,  // 6: trivet.v1.Op.touch:type_name -> trivet.v1.TouchOp
+	23,  // 7: trivet.v1.Op.patch:type_name -> trivet.v1.PatchOp
+	25,  // 8: trivet.v1.Op.enqueue:type_name -> trivet.v1.EnqueueOp
+	26,  // 9: trivet.v1.Op.job:type_name -> trivet.v1.JobOp
+	27,  // 10: trivet.v1.Op.receive:type_name -> trivet.v1.ReceiveOp
+	19,  // 11: trivet.v1.Op.require:type_name -> trivet.v1.RequireOp
+	29,  // 12: trivet.v1.PutOp.precondition:type_name -> trivet.v1.Precondition
+	14,  // 13: trivet.v1.DeleteOp.range:type_name -> trivet.v1.KeyRange
+	29,  // 14: trivet.v1.DeleteOp.precondition:type_name -> trivet.v1.Precondition
+	14,  // 15: trivet.v1.RangeOp.range:type_name -> trivet.v1.KeyRange
+	1,   // 16: trivet.v1.RangeOp.sort:type_name -> trivet.v1.RangeOp.Sort
+	24,  // 17: trivet.v1.PatchOp.add:type_name -> trivet.v1.Increment
+	29,  // 18: trivet.v1.PatchOp.precondition:type_name -> trivet.v1.Precondition
+	2,   // 19: trivet.v1.JobOp.action:type_name -> trivet.v1.JobOp.Action
+	30,  // 20: trivet.v1.TxnOp.if:type_name -> trivet.v1.Compare
+	15,  // 21: trivet.v1.TxnOp.then:type_name -> trivet.v1.Op
+	15,  // 22: trivet.v1.TxnOp.else:type_name -> trivet.v1.Op
+	3,   // 23: trivet.v1.Precondition.kind:type_name -> trivet.v1.Precondition.Kind
+	14,  // 24: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
+	4,   // 25: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
+	5,   // 26: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
+	32,  // 27: trivet.v1.Compare.unchanged:type_name -> trivet.v1.Observation
+	31,  // 28: trivet.v1.Compare.where:type_name -> trivet.v1.Condition
+	5,   // 29: trivet.v1.Condition.relation:type_name -> trivet.v1.Compare.Relation
+	33,  // 30: trivet.v1.Observation.entries:type_name -> trivet.v1.EntryRange
+	14,  // 31: trivet.v1.Observation.next_keys:type_name -> trivet.v1.KeyRange
+	33,  // 32: trivet.v1.Observation.next_entries:type_name -> trivet.v1.EntryRange
+	0,   // 33: trivet.v1.Problem.code:type_name -> trivet.v1.Code
+	35,  // 34: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
+	0,   // 35: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
+	34,  // 36: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
+	37,  // 37: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
+	38,  // 38: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
+	39,  // 39: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
+	40,  // 40: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
+	41,  // 41: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
+	48,  // 42: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
+	49,  // 43: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
+	50,  // 44: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
+	51,  // 45: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
+	52,  // 46: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
+	53,  // 47: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
+	42,  // 48: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
+	43,  // 49: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
+	44,  // 50: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
+	45,  // 51: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
+	47,  // 52: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
+	60,  // 53: trivet.v1.Result.page:type_name -> trivet.v1.RangePage
+	13,  // 54: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
+	13,  // 55: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
+	13,  // 56: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
+	13,  // 57: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
+	13,  // 58: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
+	46,  // 59: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
+	36,  // 60: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
+	35,  // 61: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
+	80,  // 62: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
+	55,  // 63: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
+	15,  // 64: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
+	63,  // 65: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
+	56,  // 66: trivet.v1.BatchOp.query:type_name -> trivet.v1.Query
+	36,  // 67: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
+	6,   // 68: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
+	59,  // 69: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
+	13,  // 70: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
+	34,  // 71: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
+	13,  // 72: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
+	13,  // 73: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
+	13,  // 74: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
+	62,  // 75: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
+	15,  // 76: trivet.v1.Command.op:type_name -> trivet.v1.Op
+	96,  // 77: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	64,  // 78: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
+	65,  // 79: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
+	66,  // 80: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
+	67,  // 81: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
+	68,  // 82: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
+	69,  // 83: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
+	70,  // 84: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
+	71,  // 85: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
+	72,  // 86: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
+	73,  // 87: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
+	92,  // 88: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	93,  // 89: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	94,  // 90: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	95,  // 91: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	74,  // 92: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
+	75,  // 93: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
+	76,  // 94: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
+	77,  // 95: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
+	78,  // 96: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
+	79,  // 97: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
+	82,  // 98: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
+	83,  // 99: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
+	84,  // 100: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
+	86,  // 101: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	87,  // 102: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	88,  // 103: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	90,  // 104: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	91,  // 105: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	85,  // 106: trivet.v1.Command.read_report:type_name -> trivet.v1.ReadReport
+	63,  // 107: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	81,  // 108: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 109: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 110: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	80,  // 111: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	89,  // 112: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 113: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	97,  // 114: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	98,  // 115: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	103, // 116: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	104, // 117: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	105, // 118: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	115, // 119: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	106, // 120: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	108, // 121: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	110, // 122: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	111, // 123: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	112, // 124: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	113, // 125: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	114, // 126: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	80,  // 127: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	107, // 128: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	102, // 129: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	101, // 130: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
+	97,  // 131: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	88,  // 132: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 133: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 134: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	35,  // 135: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	109, // 136: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	35,  // 137: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	36,  // 138: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	74,  // 139: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	119, // 140: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	119, // 141: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	117, // 142: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
+	119, // 143: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
+	11,  // 144: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	150, // 145: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	119, // 146: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	119, // 147: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	119, // 148: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
+	119, // 149: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
+	151, // 150: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	119, // 151: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	119, // 152: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	117, // 153: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	121, // 154: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
+	119, // 155: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
+	119, // 156: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
+	123, // 157: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	127, // 158: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	129, // 159: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	131, // 160: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	133, // 161: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	137, // 162: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	135, // 163: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	145, // 164: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	147, // 165: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	143, // 166: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	140, // 167: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	128, // 168: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	130, // 169: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	132, // 170: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	134, // 171: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	139, // 172: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	136, // 173: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	146, // 174: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	148, // 175: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	144, // 176: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	142, // 177: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	36,  // 178: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	34,  // 179: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	34,  // 180: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	117, // 181: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	138, // 182: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	119, // 183: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	99,  // 184: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	141, // 185: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	141, // 186: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 187: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	34,  // 188: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	149, // 189: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	119, // 190: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	191, // [191:191] is the sub-list for method output_type
+	191, // [191:191] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -14366,10 +14562,11 @@ func file_trivet_proto_init() {
 		(*Op_Enqueue)(nil),
 		(*Op_Job)(nil),
 		(*Op_Receive)(nil),
+		(*Op_Require)(nil),
 	}
-	file_trivet_proto_msgTypes[7].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[10].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[21].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[8].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[11].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[23].OneofWrappers = []any{
 		(*Result_Put)(nil),
 		(*Result_Delete)(nil),
 		(*Result_Get)(nil),
@@ -14388,7 +14585,7 @@ func file_trivet_proto_init() {
 		(*Result_Index)(nil),
 		(*Result_Page)(nil),
 	}
-	file_trivet_proto_msgTypes[47].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[49].OneofWrappers = []any{
 		(*Command_Op)(nil),
 		(*Command_Marker)(nil),
 		(*Command_LeaseGrant)(nil),
@@ -14421,9 +14618,9 @@ func file_trivet_proto_init() {
 		(*Command_QuotaSet)(nil),
 		(*Command_ReadReport)(nil),
 	}
-	file_trivet_proto_msgTypes[59].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[76].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[85].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[61].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[78].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[87].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -14440,7 +14637,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Quota)(nil),
 		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[110].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[112].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -14452,7 +14649,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[111].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[113].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -14470,7 +14667,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   137,
+			NumMessages:   139,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
