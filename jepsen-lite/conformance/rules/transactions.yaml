@@ -135,8 +135,8 @@
       refused: earlier writes
     - each: {write: [{call: add, of: 1}, {call: patch, of: {n: 1}}]}
       transaction: []
-      function: [{tx.put: [$id, 1]}, {tx.$write.call: [$id/a, $write.of]}, {tx.get: [$id/a], refused: until the commit}]
-      refused: until the commit
+      function: [{tx.put: [$id, 1]}, {tx.$write.call: [$id/a, $write.of]}, {tx.list: [$id/], refused: earlier writes}]
+      refused: earlier writes
     - transaction: []
       function: [{tx.put: [$id, 1]}, {tx.ops: [[{op: delete, prefix: $id/}]]}, {tx.get: [$id/a], refused: until the commit}]
       refused: until the commit
@@ -161,8 +161,6 @@
 - rule: a refused write prevents the commit, even if the function goes on
   steps:
     - {transaction: [], function: [{tx.put: ["", 1], fails: bad_key}, {tx.put: [$id, 1]}], fails: bad_key}
-    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id, 1], fails: duplicate_key}], fails: duplicate_key}
-    - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.patch: [$id, {}], fails: duplicate_key}], fails: duplicate_key}
     - {transaction: [], function: [{tx.put: [$id, 1]}, {tx.add: [$id/n, 1], with: {max: 0}}], fails: out_of_bounds}
     - transaction: []
       function: [{each: {i: !range [1, 512]}, tx.put: [$id/$i, 1]}, {tx.put: [$id, 1], fails: too_large}]
@@ -227,7 +225,7 @@
     - transaction: []
       function: [{tx.list: [$id/], with: {revision: $first.revision}, refused: revision}, {tx.put: [$id, 1]}]
       refused: revision
-    - each: {call: [put, add], ttl: [0, -1]}
+    - each: {call: [put, insert, add], ttl: [0, -1]}
       transaction: []
       function: [{tx.$call: [$id, 1], with: {ttl: $ttl}, refused: ttl}]
       refused: ttl

@@ -112,8 +112,11 @@
     - all:
         - {update: [$id], function: [{tx.delete: [$id]}, {return: 0}]}
         - {update: [$id], function: [{tx.put: [$id, 5]}, {return: 0}]}
+        - {update: [$id], function: [{tx.add: [$id, 5]}, {return: 0}]}
+        - {update: [$id], function: [{tx.ops: [[{op: delete, key: $id}]]}, {return: 0}]}
       refused: through its tx, and also returned
-    - {get: [$id], returns: {value: 1, remaining: !above 0}}
+    - {update: [$id], function: [{tx.require: [$id]}, {return: 2}]}
+    - {get: [$id], returns: {value: 2, remaining: !above 0}}
 
 - rule: an update writes nothing after a mistake, or under a lost lock
   differs: go-updates
