@@ -48,7 +48,8 @@ type request struct {
 	// fullTimeout also gets a connection of its own.
 	fullTimeout bool
 	exchangeState
-	failedAttempts int // reported as CallInfo.FailedAttempts
+	failedAttempts int    // reported as CallInfo.FailedAttempts
+	examined       uint64 // reported as CallInfo.Examined
 	// identified is set if the request has an idempotency key or session seqs: it is applied at most once, and
 	// duplicates get the cached result. idempotent is set if applying it twice is harmless. noOverloadWait
 	// disables retries after an "overloaded" error.
@@ -136,6 +137,10 @@ func (r *request) usesAdaptiveTimeout() bool {
 	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkInterval == 0 && r.nodeTimeout <= readTimeout &&
 		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.fullTimeout
 }
+
+// allowScan lets one member take all of the call's time, as long as it passes its health checks. The time of a scan
+// depends on the data, and another attempt would start it again.
+func (r *request) allowScan() { r.nodeTimeout, r.checkInterval = maxServerTimeout, maxCheckPause }
 
 // repeatable reports whether the request may be sent again, whether or not it was applied.
 func (r *request) repeatable() bool { return !r.write || r.identified || r.idempotent }

@@ -26,6 +26,9 @@ type CallInfo struct {
 	// Queued is the number of calls that were waiting in the same batch queue when this one arrived. It is 0
 	// for an unbatched call.
 	Queued int
+	// Examined is the number of documents that the member read for a request with conditions (see [Where]). If it is
+	// much greater than the number of results, an index would help.
+	Examined uint64
 	// Err is the call's error, or nil if it succeeded. A batched Get that finds no key counts as a success.
 	Err error
 }
@@ -52,6 +55,8 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	}
 	if e != nil {
 		info.Err = e
+	} else if a.page != nil {
+		info.Examined = a.page.examined
 	}
 	br.c.onCall(ctx, info)
 	return e
@@ -65,7 +70,7 @@ func (c *Client) observe(ctx context.Context, r *request, start time.Time, err e
 	route := strings.SplitN(r.path, "/", 4)
 	info := CallInfo{
 		Op: r.method + " " + strings.Join(route[:min(len(route), 3)], "/"), Description: r.op,
-		Start: start, Duration: time.Since(start), FailedAttempts: r.failedAttempts, Err: err,
+		Start: start, Duration: time.Since(start), FailedAttempts: r.failedAttempts, Examined: r.examined, Err: err,
 	}
 	if rest, ok := strings.CutPrefix(r.path, "/v1/indexes/"); ok {
 		var action string

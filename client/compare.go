@@ -2,7 +2,6 @@ package client
 
 import (
 	"encoding/json"
-	"time"
 
 	"trivet/internal/trivetpb"
 )
@@ -17,8 +16,8 @@ type Compare struct {
 	number uint64
 	value  []byte
 	field  string
-	// observed is the check of a query or list, which replaces the other fields.
-	observed *trivetpb.Compare
+	// message replaces the other fields in the check of a query or list, and in the conditions of a bulk change.
+	message *trivetpb.Compare
 	// invalid is the error of a comparison that could not be built.
 	invalid *Error
 }
@@ -119,6 +118,27 @@ func (t FieldTarget) LessOrEqual(v any) Compare    { return t.compare("<=", v) }
 func (t FieldTarget) Greater(v any) Compare        { return t.compare(">", v) }
 func (t FieldTarget) GreaterOrEqual(v any) Compare { return t.compare(">=", v) }
 
+// In returns a comparison that is true if the field equals an element of values, which is a slice of up to 1,000
+// operands of Equal, other than nil.
+func (t FieldTarget) In(values any) Compare { return t.condition("in", values) }
+
+// HasPrefix returns a comparison that is true if the field is a string that starts with prefix.
+func (t FieldTarget) HasPrefix(prefix string) Compare { return t.condition("prefix", prefix) }
+
+// Contains returns a comparison that is true if the field is an array with an element that equals v, which must not
+// be nil.
+func (t FieldTarget) Contains(v any) Compare { return t.condition("contains", v) }
+
+// condition returns a comparison whose operand follows the rules of [Where].
+func (t FieldTarget) condition(op string, v any) Compare {
+	where := Where(t.field, op, v)
+	cmp := Compare{key: t.key, target: "field", field: t.field, op: op, value: where.list[0].Operand, invalid: where.check("txn")}
+	if target := where.list[0].Target; target != "" {
+		cmp.target = target
+	}
+	return cmp
+}
+
 // IsNull returns a comparison that is true if the field is missing or null, whereas Equal(nil) requires
 // an explicit null. It is false if the key is missing or the document is invalid.
 func (t FieldTarget) IsNull() Compare { return t.test("is_null") }
@@ -136,9 +156,7 @@ func (t FieldTarget) compare(op string, v any) Compare {
 	if cmp.value, err = json.Marshal(v); err != nil {
 		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", quoteShort(t.field), err)
 	}
-	// Detect a time by its UTC method, so that pointers and types that embed a time match too, provided that
-	// they encode as one.
-	if _, ok := v.(interface{ UTC() time.Time }); ok && string(cmp.value) != "null" && new(time.Time).UnmarshalJSON(cmp.value) == nil {
+	if isTime(v) {
 		cmp.target = "time"
 	}
 	return cmp

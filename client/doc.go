@@ -18,11 +18,15 @@
 //
 //   - Read, write or delete bytes: [Client.Get], [Client.Put], [Client.Delete].
 //   - Read a range of keys: [Client.List].
+//   - Select documents by their fields: [Where], in a list, a count or a query.
 //   - Store Go values as documents: [JSON], which returns a [View] of a prefix.
 //   - Read many documents by key: [View.GetMany].
 //   - Set some fields of a document: [View.Patch].
 //   - Read, modify and write one document: [View.Update].
 //   - Change several keys and queues atomically: [Client.Update].
+//   - Create a key, or check that one exists, without a conflict: [Tx.Insert], [Tx.Require].
+//   - Apply a retried request once: [UpdateOnce].
+//   - Change or delete many documents: [View.PatchAll], [View.DeleteAll].
 //   - Change a counter: [Client.Increment].
 //   - Index a field: [Client.CreateIndex].
 //   - Search an index: [View.Query].
@@ -49,7 +53,7 @@
 //
 // Get, Put, Delete, DeleteRange, Add, Increment, Touch, Patch, Count, Txn, queries, changes to queues and the first
 // page of a List are batched, unless they use an idempotency key or AtRevision, or put a value larger than a
-// megabyte.
+// megabyte. Lists and counts with [Where] are not batched either.
 //
 // # Retries
 //

@@ -127,11 +127,12 @@ var compareRelations = map[string]trivetpb.Compare_Relation{
 	"==": trivetpb.Compare_EQUAL, "!=": trivetpb.Compare_NOT_EQUAL, "<": trivetpb.Compare_LESS,
 	"<=": trivetpb.Compare_LESS_OR_EQUAL, ">": trivetpb.Compare_GREATER, ">=": trivetpb.Compare_GREATER_OR_EQUAL,
 	"is_null": trivetpb.Compare_IS_NULL, "is_not_null": trivetpb.Compare_IS_NOT_NULL,
+	"in": trivetpb.Compare_IN, "prefix": trivetpb.Compare_PREFIX, "contains": trivetpb.Compare_CONTAINS,
 }
 
 func (cmp *Compare) proto() *trivetpb.Compare {
-	if cmp.observed != nil {
-		return cmp.observed
+	if cmp.message != nil {
+		return cmp.message
 	}
 	m := &trivetpb.Compare{Target: compareTargets[cmp.target], Relation: compareRelations[cmp.op], Number: cmp.number, Value: cmp.value, Field: cmp.field}
 	if cmp.prefix {
@@ -149,9 +150,12 @@ func (op *Op) proto() *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
 			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()), KeepLease: p.keepLease,
 			ExpiresAtMs: p.expiresAtMS, Evictable: p.evictable, TtlPauses: p.ttlPauses, TtlEndsAtMs: p.ttlEndsAtMS,
+			Precondition: p.condition.proto(),
 		}}}
 	case opGet:
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}
+	case opRequire:
+		return &trivetpb.Op{Op: &trivetpb.Op_Require{Require: &trivetpb.RequireOp{Key: []byte(op.key)}}}
 	case opTxn:
 		return op.txn.proto()
 	case opDelete:

@@ -37,6 +37,8 @@ var (
 
 	// ErrNotFound means that the key does not exist.
 	ErrNotFound = errors.New("trivet: not found")
+	// ErrKeyExists means that an insert found its key, which is in Error.Key.
+	ErrKeyExists = errors.New("trivet: the key exists")
 	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
 	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
 	ErrConflict = errors.New("trivet: precondition failed")
@@ -159,6 +161,8 @@ const (
 	codeLockLost  = "lock_lost"
 	// codeJobLost means that this worker no longer owns the job.
 	codeJobLost = "job_lost"
+	// codeKeyExists means that an insert found its key. The API reports that as precondition_failed.
+	codeKeyExists = "key_exists"
 	// codeDocument means that a value cannot be converted to or from its Go type.
 	codeDocument = "not_a_document"
 	// codeLocal means a failure on the caller's side: its reader or writer failed, or it used a Tx that had
@@ -183,6 +187,7 @@ const (
 var sentinels = map[string][]error{
 	"key_not_found":   {ErrNotFound},
 	"lease_not_found": {ErrLeaseNotFound},
+	codeKeyExists:     {ErrKeyExists},
 
 	"precondition_failed":    {ErrConflict},
 	"guard_failed":           {ErrGuardFailed},
@@ -250,7 +255,8 @@ type Error struct {
 	// Code is an error code of the HTTP API or one of these client codes: unavailable (no response),
 	// bad_response (invalid response), wrong_cluster (response from another cluster), lease_lost, lock_lost,
 	// job_lost, not_a_document (from a View), local_failure (for example, the caller's reader or writer
-	// failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed or timeout.
+	// failed), key_exists, token_not_found, job_not_found, index_not_found, index_failed, canceled, closed or
+	// timeout.
 	Code string
 	// Subcode distinguishes some errors of one code, such as the too_large of a value (value_size). It is usually
 	// empty.
@@ -351,7 +357,7 @@ type foreignError struct{ error }
 
 // verdicts are the sentinels that report what a call found or did.
 var verdicts = []error{
-	ErrUnknown, ErrNotFound, ErrConflict, ErrLocked, ErrOutOfBounds, ErrNotUnique, ErrNoTTL, ErrCompacted,
+	ErrUnknown, ErrNotFound, ErrKeyExists, ErrConflict, ErrLocked, ErrOutOfBounds, ErrNotUnique, ErrNoTTL, ErrCompacted,
 	ErrLeaseNotFound, ErrJobNotFound, ErrPoolNotFound, ErrIndexNotFound, ErrTokenNotFound,
 }
 
@@ -360,6 +366,12 @@ func (f foreignError) Is(target error) bool {
 }
 
 func (f foreignError) As(target any) bool { return errors.As(f.error, target) }
+
+// nameSubject makes the detail name a key or a queue, instead of a position in a transaction that the caller has not
+// written.
+func (e *Error) nameSubject(subject string) {
+	e.Detail = subject + ": " + strings.TrimPrefix(e.Detail, e.Operation+": ")
+}
 
 // notFoundAs gives a not_found error a specific code, unless the member does not know the route.
 func notFoundAs(code string, err error) error {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +14,8 @@ import (
 )
 
 // A list is fetched in parts. The first is small, because most lists are short or abandoned early. Unless the
-// list is reversed or uses AtRevision, that part is batched with other callers' lists (batcher.go). The rest is
-// read in maximum-size pages, by default at the first part's revision. The server ends a page after 4 MiB.
+// list is reversed or uses AtRevision or Where, that part is batched with other callers' lists (batcher.go). The rest
+// is read in maximum-size pages, by default at the first part's revision. The server ends a page after 4 MiB.
 const (
 	firstPartItems = 1_000
 	// partBytes is the size in bytes at which a member truncates the first part, as a header value.
@@ -25,6 +26,8 @@ const (
 // List returns an iterator over the items of a range in key order. Pages are fetched on demand. Unless [After]
 // is used, all are read at the revision of the first, so concurrent writes are not visible. Iterating again
 // starts a new list.
+//
+// With [Where], the member reads every document in the range and returns those that match.
 //
 // The caller owns the items. Items may share memory, so retaining one can keep up to 32 KiB alive.
 //
@@ -53,7 +56,7 @@ func (c *Client) list(ctx context.Context, keys KeyRange, p *params, visit func(
 		e.op = "list " + keys.String()
 		return e
 	}
-	if e := p.checkLimit("list"); e != nil {
+	if e := firstOf(p.checkLimit("list"), p.where.check("list")); e != nil {
 		e.op = "list " + keys.String()
 		return e
 	}
@@ -63,7 +66,7 @@ func (c *Client) list(ctx context.Context, keys KeyRange, p *params, visit func(
 	}
 	var page *listPage
 	var err error
-	if !p.reverse && !p.hasRevision && p.onCheck == nil {
+	if !p.reverse && !p.hasRevision && p.onCheck == nil && p.where.empty() {
 		page, err = l.firstPart(ctx)
 	}
 	for err == nil {
@@ -102,13 +105,15 @@ type listing struct {
 	cursor   string
 	after    string
 	revision uint64
+	// lastExamined is that of the previous page.
+	lastExamined string
 }
 
 // continueAfter makes the next page begin after this one.
 func (l *listing) continueAfter(p *listPage) {
-	l.continued = true
+	l.continued, l.lastExamined = true, p.lastExamined
 	if l.hasAfter {
-		l.skip(p.last)
+		l.skip(cmp.Or(p.lastExamined, p.last))
 	} else if l.cursor = p.next; l.cursor == "" {
 		l.after, l.revision = p.last, p.revision
 	}
@@ -209,6 +214,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 	if l.onCheck != nil {
 		r.query.add("check", "true")
 	}
+	l.where.addTo(&r.query)
 	r.query.add("limit", strconv.Itoa(want))
 	var page *listPage
 	r.decode = func(a *response) (err error) {
@@ -218,9 +224,10 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 			return err
 		case page.n > want:
 			return fmt.Errorf("page has %d items but %d were requested", page.n, want)
-		case page.more && page.n == 0:
+		case page.more && page.n == 0 && (page.lastExamined == "" || page.lastExamined == l.lastExamined):
 			return errors.New("empty page before the end of the list")
 		}
+		r.examined = page.examined
 		return nil
 	}
 	if err := l.c.do(ctx, r); err != nil {
@@ -245,11 +252,12 @@ func pageOf(a *response, keysOnly bool) (*listPage, error) {
 	return protoPage(a.body, keysOnly)
 }
 
-// Count returns the number of keys in a range.
+// Count returns the number of keys in a range. With [Where], the member reads every document in the range at one
+// revision, which only the call's timeout limits.
 func (c *Client) Count(ctx context.Context, keys KeyRange, opts ...CountOption) (uint64, error) {
 	op := "count " + keys.String()
 	p := paramsOf(opts, CountOption.toCount)
-	if !p.hasRevision {
+	if !p.hasRevision && p.where.empty() {
 		a := c.newCall(countCall, false)
 		a.keys = keys
 		fresh, e := p.freshness(a.name, c.Revision())
@@ -270,17 +278,23 @@ func (c *Client) Count(ctx context.Context, keys KeyRange, opts ...CountOption) 
 func (c *Client) countUnbatched(ctx context.Context, keys KeyRange, p *params) (uint64, error) {
 	op := "count " + keys.String()
 	r := &request{op: op, method: http.MethodGet, path: kvPath, header: http.Header{"Accept": {protobufType}}}
-	if e := firstOf(keys.check(op, false), p.addRead(op, c.Revision(), &r.query)); e != nil {
+	if e := firstOf(keys.check(op, false), p.where.check(op), p.addRead(op, c.Revision(), &r.query)); e != nil {
 		return 0, e
 	}
 	keys.addTo(&r.query)
 	r.query.add("count_only", "true")
+	if !p.where.empty() {
+		p.where.addTo(&r.query)
+		r.allowScan()
+	}
 	if p.onCheck != nil {
 		r.query.add("check", "true")
 	}
 	var page *listPage
 	r.decode = func(a *response) (err error) {
-		page, err = pageOf(a, true)
+		if page, err = pageOf(a, true); err == nil {
+			r.examined = page.examined
+		}
 		return err
 	}
 	if err := c.do(ctx, r); err != nil {

@@ -32,6 +32,7 @@ const (
 	opDeleteRange opKind = "delete range"
 	opAdd         opKind = "add"
 	opGet         opKind = "get"
+	opRequire     opKind = "require"
 	opRange       opKind = "range"
 	opCount       opKind = "count"
 	opTxn         opKind = "txn"
@@ -47,6 +48,19 @@ const (
 func OpPut(key string, value []byte, opts ...OpPutOption) Op {
 	return Op{kind: opPut, key: key, value: value, params: paramsOf(opts, OpPutOption.toOpPut)}
 }
+
+// OpInsert is OpPut for a new key. If the key exists after the earlier operations, the transaction fails with
+// [ErrKeyExists].
+func OpInsert(key string, value []byte, opts ...OpPutOption) Op {
+	op := OpPut(key, value, opts...)
+	op.params = new(*op.params)
+	op.condition = condition{kind: ifAbsent}
+	return op
+}
+
+// OpRequire makes the transaction fail with [ErrNotFound] unless the key exists after the earlier operations. It needs
+// permission to read the key, and has no result.
+func OpRequire(key string) Op { return Op{kind: opRequire, key: key, params: &noParams} }
 
 // OpDelete deletes a key, which need not exist.
 func OpDelete(key string, opts ...OpWriteOption) Op {
@@ -88,9 +102,8 @@ func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &n
 //			Then(client.OpPut("seats/2", name)))).
 //		Commit(ctx)
 //
-// All comparisons are evaluated against the state before the outermost transaction. The Then and Else branches
-// of t may write the same key, but no sibling of this operation may write a key that either branch writes. The
-// maximum depth is 16. Later changes to t do not affect the operation.
+// All comparisons are evaluated against the state before the outermost transaction. The maximum depth is 16.
+// Later changes to t do not affect the operation.
 func OpTxn(t *Txn) Op {
 	if t == nil {
 		return Op{}
@@ -102,7 +115,7 @@ func OpTxn(t *Txn) Op {
 // reads reports whether the operation is read-only.
 func (op *Op) reads() bool {
 	switch op.kind {
-	case opGet, opRange, opCount:
+	case opGet, opRequire, opRange, opCount:
 		return true
 	case opTxn:
 		return !op.txn.writes()
@@ -129,7 +142,7 @@ func (op *Op) check(call string, txns int) *Error {
 	switch op.kind {
 	case opPut, opAdd, opTouch:
 		return firstOf(checkKey(call, op.key), op.checkLease(call))
-	case opDelete, opGet, opPatch:
+	case opDelete, opGet, opRequire, opPatch:
 		return checkKey(call, op.key)
 	case opEnqueue, opJob, opReceive:
 		return nil // Queue.op has validated these
@@ -147,9 +160,9 @@ func (op *Op) check(call string, txns int) *Error {
 }
 
 // OpResult is the result of an operation in a transaction. Only the field that corresponds to the
-// operation is non-nil. Job.OpDone has no result.
+// operation is non-nil. OpRequire and Job.OpDone have no result.
 type OpResult struct {
-	Put     *PutResult     // OpPut
+	Put     *PutResult     // OpPut, OpInsert
 	Delete  *DeleteResult  // OpDelete, OpDeleteRange
 	Add     *AddResult     // OpAdd, OpIncrement
 	Get     *GetResult     // OpGet

@@ -14,10 +14,10 @@ import (
 type (
 	// GetOption is an option for Get: a Freshness or AtRevision.
 	GetOption interface{ toGet(*params) }
-	// ListOption is an option for List: a Freshness, AtRevision, Limit, KeysOnly, Reverse, After
-	// or RevisionTo.
+	// ListOption is an option for List: a Freshness, AtRevision, Limit, KeysOnly, Reverse, After,
+	// RevisionTo or Where.
 	ListOption interface{ toList(*params) }
-	// CountOption is an option for Count: a Freshness or AtRevision.
+	// CountOption is an option for Count: a Freshness, AtRevision or Where.
 	CountOption interface{ toCount(*params) }
 	// TxnOption is an option for Txn.Commit: WithGuard, WithOwnership or WithIdempotencyKey or, for
 	// a Txn that only reads, a Freshness.
@@ -37,8 +37,8 @@ type (
 	// LockOption is an option for Lock, TryLock and Election.Campaign: WithTTL, WithWait, WithOwner or
 	// LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, WithTTLUntil, TTLPauses, KeepLease,
-	// Evictable or WithPrev.
+	// OpPutOption is an option for OpPut and OpInsert: WithLease, WithTTL, WithExpiresAt, WithTTLUntil, TTLPauses,
+	// KeepLease, Evictable or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
 	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
@@ -363,6 +363,7 @@ type params struct {
 	keysOnly, reverse     bool
 	noLimit               bool
 	revisionTo            *uint64 // set by RevisionTo
+	where                 Conditions
 	// onCheck is set for a read through a Tx, and receives the check of each page.
 	onCheck func(string) error
 	// selection is nil for most operations, and immutable once its Op is built.

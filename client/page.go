@@ -28,6 +28,10 @@ type listPage struct {
 	check string
 	// last is the key of the last item visited.
 	last string
+	// examined is the number of documents that the member read for a request with conditions. lastExamined is the key
+	// at which a list with conditions stopped, if more follow.
+	examined     uint64
+	lastExamined string
 }
 
 // pageBlock limits the size of a block, because a retained item keeps its whole block alive. A larger item gets
@@ -117,6 +121,10 @@ func protoPage(b []byte, keysOnly bool) (*listPage, error) {
 			p.next = string(data)
 		case 6:
 			p.check = string(data)
+		case 7:
+			p.examined = number
+		case 8:
+			p.lastExamined = string(data)
 		}
 	}
 	if p.more = p.next != ""; p.revision == 0 {

@@ -77,6 +77,10 @@ func patchOp(key string, patch []byte, p *params) Op {
 			return Op{invalid: e}
 		}
 	}
+	return validPatchOp(key, patch, p)
+}
+
+func validPatchOp(key string, patch []byte, p *params) Op {
 	m := &trivetpb.PatchOp{Key: []byte(key), Merge: patch, Add: p.increments, Precondition: p.condition.proto()}
 	return Op{kind: opPatch, key: key, params: &noParams, message: &trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: m}}}
 }

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"iter"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,12 +16,27 @@ import (
 	"trivet/internal/trivetpb"
 )
 
+const (
+	// defaultQueryItems is the size of a page without a Limit.
+	defaultQueryItems = 1_000
+	// pageBytes is the size in bytes at which a page ends early.
+	pageBytes = 4 << 20
+)
+
 // Query selects documents by an index. Results are sorted by the indexed fields, then by key. The
 // zero value selects all entries.
 //
 // Values are encoded by encoding/json and must suit their field's type: a string, a number or
 // json.Number, a bool, or a time.Time.
+//
+// Prefer Where, which names its fields, to Equal, In, Start, End, StartAfter, EndAt and Prefix, which refer to the
+// index's fields by position. The two forms cannot be combined.
 type Query struct {
+	// Where holds the conditions that the results must meet. Some narrow the part of the index that is read: "==" on the
+	// leading fields ("contains" on a field with Each), then one "in", then bounds or "prefix" on the next field. Any
+	// other condition is a filter, which the member tests on each document of that part. Filters do not affect the
+	// order, and cannot be used with Offset or in a Tx.
+	Where Conditions
 	// Equal holds the required values of the index's leading fields. If a field of the index has Each set,
 	// Equal must include a value for that field.
 	Equal []any
@@ -39,7 +56,8 @@ type Query struct {
 	// Offset skips results, in logarithmic time. With In, it takes linear time and is limited to 10,000.
 	// It cannot be combined with After. A page ends at 4 MiB, so it can have fewer results than Limit.
 	Offset int
-	// Count requests Page.Count, which takes logarithmic time.
+	// Count requests Page.Count, which takes logarithmic time. With a filter, it reads every document that the other
+	// conditions select.
 	Count bool
 	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
 	StartAfter, EndAt any
@@ -66,20 +84,56 @@ type Page[T any] struct {
 	Items []T
 	// Next is the value of Query.After for the next page, or empty on the last one.
 	Next string
-	// Revision is the revision that the page reflects.
+	// Revision is the revision that the page reflects. A page with a filter may take several requests, and then has
+	// the revision of the first.
 	Revision uint64
 	// Count is the number of all matches, regardless of After, Offset and Limit, if Query.Count is set.
 	Count uint64
 }
 
-// QueryPage returns one page of a query, which ends early after 4 MiB. It returns
-// [ErrIndexNotFound] if the index does not exist, and [ErrIndexNotReady] if it is building or has
-// failed.
+// QueryPage returns one page of a query, which ends early after 4 MiB. Only the last page can be empty. It returns
+// [ErrIndexNotFound] if the index does not exist, and [ErrIndexNotReady] if it is building or has failed.
 func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...Freshness) (Page[Item], error) {
 	p := freshnessParams(opts)
-	return c.queryPage(ctx, index, q, &p)
+	return fullPage(q, func(q Query) (Page[Item], error) { return c.queryPage(ctx, index, q, &p) })
 }
 
+// fullPage joins the pages that fetch reads until they make up the page that q asks for. A member ends a page after it
+// has examined 4 MiB, however few of those documents have passed the filters.
+func fullPage(q Query, fetch func(Query) (Page[Item], error)) (Page[Item], error) {
+	page, err := fetch(q)
+	if q.Where.empty() {
+		return page, err
+	}
+	if q.Count && page.Count <= uint64(len(page.Items)) {
+		page.Next = "" // the count has shown that the rest of the index has no match
+	}
+	want, size := min(cmp.Or(q.Limit, defaultQueryItems), pageItems), 0
+	for part := page; err == nil; {
+		for _, it := range part.Items {
+			size += len(it.Key) + len(it.Value)
+		}
+		if page.Next == "" || len(page.Items) >= want || size >= pageBytes {
+			return page, nil
+		}
+		part, err = fetch(q.continued(page.Next, want-len(page.Items)))
+		page.Items, page.Next = append(page.Items, part.Items...), part.Next
+	}
+	return Page[Item]{}, err
+}
+
+// continued returns the query for the page after the one that ended at next.
+func (q Query) continued(next string, limit int) Query {
+	q.After, q.Limit, q.Offset, q.Count = next, limit, 0, false
+	return q
+}
+
+// stalls reports whether a page of the query makes no progress, so that the client would ask for ever.
+func (q Query) stalls(page *listPage) bool {
+	return page.more && page.n == 0 && (q.Where.empty() || page.next == q.After)
+}
+
+// queryPage reads a page with one request.
 func (c *Client) queryPage(ctx context.Context, index string, q Query, p *params) (Page[Item], error) {
 	r, e := indexRequest("query", http.MethodPost, index)
 	if e != nil {
@@ -88,13 +142,21 @@ func (c *Client) queryPage(ctx context.Context, index string, q Query, p *params
 	if q.Limit < 0 || q.Offset < 0 {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit and Offset must not be negative")
 	}
+	if e := q.Where.check(r.op); e != nil {
+		return Page[Item]{}, e
+	}
 	var err error
 	if r.body, err = q.encode(p.onCheck != nil); err != nil {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
 	}
-	found, err := c.queryBatched(ctx, index, r.body, p)
-	if found == nil && err == nil {
-		found, err = c.queryUnbatched(ctx, r, p)
+	var found *listPage
+	if q.Count && !q.Where.empty() {
+		r.allowScan() // only the member knows whether a condition is a filter, and it refuses to scan in a batch
+	} else {
+		found, err = c.queryBatched(ctx, index, r.body, p)
+	}
+	if err == nil && (found == nil || q.stalls(found)) {
+		found, err = c.queryUnbatched(ctx, r, q, p)
 	}
 	if err != nil {
 		return Page[Item]{}, notFoundAs(codeIndexNotFound, err)
@@ -111,7 +173,7 @@ func (c *Client) queryPage(ctx context.Context, index string, q Query, p *params
 }
 
 // queryBatched sends a query with those of other callers. It returns no page and no error if the query must be sent
-// alone: its result was too large or invalid.
+// alone, because its result was too large.
 func (c *Client) queryBatched(ctx context.Context, index string, body []byte, p *params) (*listPage, error) {
 	a := c.newCall(queryCall, false)
 	a.key = index
@@ -128,23 +190,24 @@ func (c *Client) queryBatched(ctx context.Context, index string, body []byte, p 
 		return nil, e
 	}
 	page := a.page
-	if a.free(); page.more && page.n == 0 {
-		return nil, nil
-	}
+	a.free()
 	return page, nil
 }
 
-func (c *Client) queryUnbatched(ctx context.Context, r *request, p *params) (page *listPage, _ error) {
+func (c *Client) queryUnbatched(ctx context.Context, r *request, q Query, p *params) (page *listPage, _ error) {
 	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
 		return nil, e
 	}
 	r.path, r.contentType, r.reusesBody = r.path+"/query", jsonType, true
 	r.addHeader("Accept", protobufType)
 	r.decode = func(a *response) (err error) {
-		if page, err = pageOf(a, false); err == nil && page.more && page.n == 0 {
+		if page, err = pageOf(a, false); err != nil {
+			return err
+		} else if q.stalls(page) {
 			return errors.New("empty page before the end of the results")
 		}
-		return err
+		r.examined = page.examined
+		return nil
 	}
 	err := c.do(ctx, r)
 	return page, err
@@ -166,27 +229,54 @@ func (q Query) encode(check bool) ([]byte, error) {
 		}
 	}
 	return json.Marshal(struct {
-		Equal      []any           `json:"equal,omitempty"`
-		Start      json.RawMessage `json:"start,omitempty"`
-		End        json.RawMessage `json:"end,omitempty"`
-		StartAfter json.RawMessage `json:"start_after,omitempty"`
-		EndAt      json.RawMessage `json:"end_at,omitempty"`
-		Prefix     string          `json:"prefix,omitempty"`
-		Reverse    bool            `json:"reverse,omitempty"`
-		Limit      int             `json:"limit,omitempty"`
-		After      string          `json:"after,omitempty"`
-		In         []any           `json:"in,omitzero"`
-		Offset     int             `json:"offset,omitempty"`
-		Count      bool            `json:"count,omitempty"`
-		Check      bool            `json:"check,omitempty"`
-	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In.list, q.Offset, q.Count, check})
+		Equal      []any            `json:"equal,omitempty"`
+		Start      json.RawMessage  `json:"start,omitempty"`
+		End        json.RawMessage  `json:"end,omitempty"`
+		StartAfter json.RawMessage  `json:"start_after,omitempty"`
+		EndAt      json.RawMessage  `json:"end_at,omitempty"`
+		Prefix     string           `json:"prefix,omitempty"`
+		Reverse    bool             `json:"reverse,omitempty"`
+		Limit      int              `json:"limit,omitempty"`
+		After      string           `json:"after,omitempty"`
+		In         []any            `json:"in,omitzero"`
+		Offset     int              `json:"offset,omitempty"`
+		Count      bool             `json:"count,omitempty"`
+		Check      bool             `json:"check,omitempty"`
+		Where      []fieldCondition `json:"where,omitempty"`
+		Times      []int            `json:"times,omitempty"`
+	}{
+		q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In.list,
+		q.Offset, q.Count, check, q.Where.list, q.times(),
+	})
+}
+
+// times returns the positions of the index's fields for which the query has a time. In JSON a time is a string, which
+// the member would otherwise compare with a text field.
+func (q Query) times() (positions []int) {
+	for i, value := range q.Equal {
+		if isTime(value) {
+			positions = append(positions, i)
+		}
+	}
+	next := len(q.Equal)
+	if q.In.list != nil {
+		if slices.ContainsFunc(q.In.list, isTime) {
+			positions = append(positions, next)
+		}
+		next++
+	}
+	if slices.ContainsFunc([]any{q.Start, q.End, q.StartAfter, q.EndAt}, isTime) {
+		positions = append(positions, next)
+	}
+	return positions
 }
 
 // Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads the
 // current state, so a document that is modified meanwhile may be repeated or missed. On failure, the iterator
 // yields the error from [Client.QueryPage] and stops.
 func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Item, error] {
-	return queryItems(q, func(q Query) (Page[Item], error) { return c.QueryPage(ctx, index, q, opts...) })
+	p := freshnessParams(opts)
+	return queryItems(q, func(q Query) (Page[Item], error) { return c.queryPage(ctx, index, q, &p) })
 }
 
 // queryItems yields the items of a query's pages, which fetch reads.
@@ -206,7 +296,7 @@ func queryItems(q Query, fetch func(Query) (Page[Item], error)) iter.Seq2[Item, 
 			if page.Next == "" || q.Limit > 0 && len(page.Items) >= q.Limit {
 				return
 			}
-			q.After, q.Offset, q.Limit = page.Next, 0, max(q.Limit-len(page.Items), 0)
+			q = q.continued(page.Next, max(q.Limit-len(page.Items), 0))
 		}
 	}
 }

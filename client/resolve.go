@@ -54,7 +54,7 @@ func (t *ticket) record(a *call) {
 	case t.known:
 	case t.kind == txnCall && a.err != nil && a.err.Code == "precondition_failed":
 		// This is the probe's cached result, so the write arrived after the probe. It cannot be the write's
-		// own, because operations in a transaction have no preconditions.
+		// own, because a failed insert has the code key_exists.
 		t.known = true
 	case a.result != nil:
 		t.known, t.result, t.timeline = true, a.result, a.timeline
@@ -225,7 +225,7 @@ func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Resu
 // cluster would discard the result.
 //
 // The probe's own result must be distinguishable from the write's, even when it is replayed. So a transaction
-// is probed with a delete whose precondition fails, which cannot happen inside a transaction, and any other
+// is probed with a delete whose precondition fails, which unlike a failed insert names no operation. Any other
 // write is probed with a transaction. The probe must be a write, because reads bypass deduplication. It targets
 // the write's own keys, for which the caller has permission.
 
@@ -267,7 +267,7 @@ func (t *ticket) probe() *trivetpb.Op {
 // isProbeResult reports whether the result is the probe's own.
 func (t *ticket) isProbeResult(result *trivetpb.Result) bool {
 	if t.kind == txnCall {
-		return result.GetProblem().GetCode() == trivetpb.Code_PRECONDITION_FAILED
+		return result.GetProblem().GetCode() == trivetpb.Code_PRECONDITION_FAILED && !failedInsert(result.Problem)
 	}
 	return result.GetTxn() != nil
 }

@@ -340,6 +340,11 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 	return r
 }
 
+// failedInsert reports whether a problem is that of an OpInsert, the only operation of a Txn that has a precondition.
+func failedInsert(p *trivetpb.Problem) bool {
+	return p.GetCode() == trivetpb.Code_PRECONDITION_FAILED && p.Operation != ""
+}
+
 // errorOfProblem converts a protobuf Problem from the named member to an Error.
 func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 	info := p.Cause().Info()
@@ -351,6 +356,9 @@ func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
 	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, string(p.Key)
 	e.Remaining = time.Duration(p.RemainingMs) * time.Millisecond
+	if failedInsert(p) {
+		e.Code, e.Detail = codeKeyExists, p.Operation+": the key already exists"
+	}
 	if h := p.Holder; h != nil {
 		e.Holder = &LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TTL: time.Duration(h.TtlMs) * time.Millisecond}
 	}

@@ -271,6 +271,7 @@ var cachedErrorCodes = map[string]bool{
 	"pool_not_found":         true,
 	"pool_conflict":          true,
 	"key_not_found":          true,
+	codeKeyExists:            true,
 	"out_of_bounds":          true,
 	"no_ttl":                 true,
 	"not_a_document":         true,

@@ -22,9 +22,8 @@ type Tx struct {
 	checks []namedRead
 	// turn is that of the update, which keeps it across attempts.
 	turn *heldTurn
-	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
-	ops     []Op
-	written map[string]int
+	// ops are the operations to commit, in order.
+	ops []Op
 	// limit is that of the update, which keeps it across attempts.
 	limit *commitLimit
 	// record is the key of UpdateOnce's record, if any. Updates do not contend for it, so it gets no turn.
@@ -48,43 +47,77 @@ type namedRead struct {
 
 var errTxOver = errors.New("trivet: Tx used after its function returned")
 
-// maxUpdateKeys is how many keys an Update may read, and how many it may write: the limits of a
+// maxUpdateKeys is how many keys an Update may read, and how many operations it may commit: the limits of a
 // transaction's comparisons and operations.
 const maxUpdateKeys = 512
 
-// Get returns the item for a key, reflecting earlier puts and deletes in this Tx. If the key does
-// not exist, Get returns [ErrNotFound], and the commit requires that it still does not exist.
+// Get returns the item for a key, reflecting the earlier writes of this Tx. If the key does not exist, Get returns
+// [ErrNotFound], and the commit requires that it still does not exist.
 //
-// An item written in this Tx has only Key and Value set. After any other error than ErrNotFound, the update
+// After a patch or an addition, Get reads the key, unless the Tx knows its value, and computes the result. The commit
+// then depends on that key. If such a write fails, Get returns the error that the commit would, such as
+// [ErrOutOfBounds]. Get cannot read a key that an OpDeleteRange or OpTxn may have written.
+//
+// An item written in this Tx has only Key and Value set. After any other error than that of a missing key, the update
 // writes nothing, even if its function ignores that error.
 func (tx *Tx) Get(key string) (Item, error) {
 	it, err := tx.get(key)
-	if !errors.Is(err, ErrNotFound) {
-		return it, tx.abortOn(err)
+	switch {
+	case err != nil:
+		return Item{}, tx.abortOn(err)
+	case it.Value == nil:
+		return Item{}, tx.errorOf(key, &trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND})
 	}
-	return it, err
+	return it, nil
 }
 
-func (tx *Tx) get(key string) (Item, error) {
-	at, written := tx.written[key]
-	it, read := tx.read[key]
-	if e := firstOf(tx.check(tx.reads() >= maxUpdateKeys && !read && !written), checkKey("update of "+quoteShort(key), key)); e != nil {
+// get is Get, but returns an item with a nil Value for a missing key.
+func (tx *Tx) get(key string) (it Item, err error) {
+	if e := firstOf(tx.check(false), checkKey("update of "+quoteShort(key), key)); e != nil {
 		return Item{}, e
 	}
-	if i := slices.IndexFunc(tx.ops, func(op Op) bool { return op.key == "" && op.writesWithin(key, key+"\x00") }); i >= 0 {
-		at, written = i, true
+	steps := tx.steps(key)
+	if i := slices.IndexFunc(steps, func(op *Op) bool { return op.key == "" }); i >= 0 {
+		return Item{}, refusal("update", trivetpb.Code_BAD_REQUEST, "cannot read %s: the result of its %s is not known until the commit", quoteShort(key), steps[i].kind)
 	}
-	if written {
-		switch op := &tx.ops[at]; op.kind {
-		case opDelete:
-			return Item{}, tx.notFound(key)
-		case opPut:
-			return Item{Key: key, Value: slices.Clone(op.value)}, nil
-		default:
-			return Item{}, refusal("update", trivetpb.Code_BAD_REQUEST, "cannot read %s: the result of its %s is not known until the commit", quoteShort(key), op.kind)
+	if len(steps) == 0 || !steps[0].setsValue() {
+		if it, err = tx.readKey(key); err != nil {
+			return Item{}, err
 		}
 	}
+	for _, op := range steps {
+		value, p := op.replay(it.Value)
+		if p != nil {
+			p.Key = []byte(key)
+			return Item{}, tx.errorOf(key, p)
+		}
+		it = Item{Key: key, Value: value}
+	}
+	return it, nil
+}
+
+// steps returns the buffered writes that determine the value of a key, in order. They begin with its last put or
+// delete, if there is one.
+func (tx *Tx) steps(key string) (steps []*Op) {
+	end := key + "\x00"
+	for i := range tx.ops {
+		switch op := &tx.ops[i]; {
+		case op.key == key && op.setsValue():
+			steps = append(steps[:0], op)
+		case op.key == key && !op.reads(), op.key == "" && op.writesWithin(key, end):
+			steps = append(steps, op)
+		}
+	}
+	return steps
+}
+
+// readKey returns a copy of the item that a key has in the cluster, and makes the commit depend on it.
+func (tx *Tx) readKey(key string) (Item, error) {
+	it, read := tx.read[key]
 	if !read {
+		if e := tx.check(tx.reads() >= maxUpdateKeys); e != nil {
+			return Item{}, e
+		}
 		tx.yielded += tx.c.updateTurns.of(key).yield(tx.ctx, key)
 		var err error
 		it, err = tx.c.Get(tx.ctx, key)
@@ -97,9 +130,6 @@ func (tx *Tx) get(key string) (Item, error) {
 		}
 		tx.read[key] = it
 	}
-	if it.ModRevision == 0 {
-		return Item{}, tx.notFound(key)
-	}
 	it.Value = slices.Clone(it.Value)
 	return it, nil
 }
@@ -107,18 +137,30 @@ func (tx *Tx) get(key string) (Item, error) {
 // reads returns the number of comparisons in the commit.
 func (tx *Tx) reads() int { return len(tx.read) + len(tx.checks) }
 
-func (tx *Tx) notFound(key string) error {
-	return (&request{op: "get " + quoteShort(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
+// errorOf returns the error of a Get that the Tx has answered itself.
+func (tx *Tx) errorOf(key string, p *trivetpb.Problem) error {
+	return (&request{op: "get " + quoteShort(key)}).errorOfProblem(p, "")
 }
 
 // Put buffers a copy of value to be written at commit. The write conflicts with concurrent changes
 // to the key only if the Tx has read it.
 //
-// Put returns [ErrBadRequest] for an invalid key or option and [ErrTooLarge] for too many keys. The
-// update then fails with that error, unless its function returns another.
+// Put returns [ErrBadRequest] for an invalid key or option and [ErrTooLarge] for too many writes. The
+// update then fails with that error, unless its function returns another, so the function need not check it.
 func (tx *Tx) Put(key string, value []byte, opts ...OpPutOption) error {
 	return tx.Do(OpPut(key, append([]byte{}, value...), opts...))
 }
+
+// Insert is like Put for a new key. It reads nothing and so causes no conflict. If the key exists at the commit, the
+// update fails with [ErrKeyExists], and its function is not called again.
+func (tx *Tx) Insert(key string, value []byte, opts ...OpPutOption) error {
+	return tx.Do(OpInsert(key, append([]byte{}, value...), opts...))
+}
+
+// Require makes the update fail with [ErrNotFound] unless the key exists at the commit, after the earlier writes of
+// this Tx. Error.Key names the key. Unlike Get, Require reads nothing and does not conflict with changes to the value.
+// It fails like Put.
+func (tx *Tx) Require(key string) error { return tx.Do(OpRequire(key)) }
 
 // Delete buffers the deletion of a key until commit. It fails like Put.
 func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
@@ -127,9 +169,8 @@ func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
 // read nothing in advance and so cause no conflicts. Do fails like Put, at the first invalid
 // operation.
 //
-// A put or delete replaces an earlier put or delete of the same key, and with KeepLease it keeps the expiry of
-// that earlier put. Any other write must be the only one to its key, and Get cannot read that key afterwards.
-// That includes the keys that OpDeleteRange or OpTxn may write.
+// The operations on a key apply in the order of the calls, as in a [Txn]. A put or delete replaces a put or delete of
+// the same key that directly precedes it, and with KeepLease it keeps the expiry of that earlier put.
 func (tx *Tx) Do(ops ...Op) error { return tx.abortOn(tx.buffer(ops)) }
 
 // abortOn returns err, the outcome of a read or a write. Unless that is nil, the Tx will not commit.
@@ -142,27 +183,63 @@ func (tx *Tx) abortOn(err error) error {
 
 func (tx *Tx) buffer(ops []Op) error {
 	for _, op := range ops {
-		writesKey := op.key != "" && !op.reads()
-		at, again := tx.written[op.key]
-		again = again && writesKey
-		if e := firstOf(tx.check(len(tx.ops) >= maxUpdateKeys && !again), op.check("update", 1)); e != nil {
+		at := tx.replacedBy(&op)
+		if e := firstOf(tx.check(len(tx.ops) >= maxUpdateKeys && at < 0), op.check("update", 1)); e != nil {
 			return e
 		}
-		switch {
-		case again && op.replacesValue() && tx.ops[at].replacesValue():
+		if at < 0 {
+			tx.ops = append(tx.ops, op)
+		} else {
 			tx.ops[at] = op.replacing(tx.ops[at])
-			continue
-		case again:
-			return refusal("update", trivetpb.Code_DUPLICATE_KEY, "cannot combine %s and %s of %s in one transaction", tx.ops[at].kind, op.kind, quoteShort(op.key))
-		case writesKey:
-			tx.written[op.key] = len(tx.ops)
 		}
-		tx.ops = append(tx.ops, op)
 	}
 	return nil
 }
 
-func (op *Op) replacesValue() bool { return op.kind == opPut || op.kind == opDelete }
+// replacedBy returns the index of the operation that op makes unnecessary, or -1. Replacing it saves one of the
+// commit's operations, and works below feature level 14.
+func (tx *Tx) replacedBy(op *Op) int {
+	if !op.overwrites() {
+		return -1
+	}
+	for i := len(tx.ops) - 1; i >= 0; i-- {
+		if earlier := &tx.ops[i]; earlier.names(op.key) {
+			if earlier.overwrites() {
+				return i
+			}
+			break
+		}
+	}
+	return -1
+}
+
+// setsValue reports whether the key's value after the operation is independent of its value before.
+func (op *Op) setsValue() bool { return op.kind == opPut || op.kind == opDelete }
+
+// overwrites reports whether the operation is a put or a delete, but not an insert.
+func (op *Op) overwrites() bool { return op.setsValue() && op.condition.kind == noCondition }
+
+// names reports whether the operation, or one that is nested in it, is on the given key.
+func (op *Op) names(key string) bool {
+	if op.kind == opTxn {
+		return slices.ContainsFunc(slices.Concat(op.txn.then, op.txn.elseOps), func(op Op) bool { return op.names(key) })
+	}
+	return op.key == key
+}
+
+// rewriteParams returns the options for a put that changes only the value of a key that the Tx has just read.
+func (tx *Tx) rewriteParams(key string) *params {
+	it, steps := tx.read[key], tx.steps(key)
+	switch {
+	case len(steps) == 0:
+		return &params{keepLease: it.Lease != 0 || it.Evictable, evictable: it.Evictable}
+	case len(steps) == 1 && steps[0].overwrites():
+		return steps[0].params
+	case steps[0].setsValue():
+		return &params{keepLease: true, evictable: steps[0].evictable}
+	}
+	return &params{keepLease: true, evictable: it.Evictable}
+}
 
 // replacing returns op as the replacement of an earlier operation on its key.
 func (op Op) replacing(earlier Op) Op {
@@ -180,7 +257,7 @@ func (tx *Tx) check(tooMany bool) *Error {
 	case tx.over:
 		return &Error{op: "update", Code: codeLocal, Detail: errTxOver.Error(), Outcome: NotApplied, causes: []error{errTxOver}}
 	case tooMany:
-		e := refusal("update", trivetpb.Code_TOO_LARGE, "Update may read at most %d keys or pages, and write as many keys", maxUpdateKeys)
+		e := refusal("update", trivetpb.Code_TOO_LARGE, "Update may read at most %d keys or pages, and make as many writes", maxUpdateKeys)
 		e.Limit = maxUpdateKeys
 		return e
 	}
@@ -239,24 +316,22 @@ func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 		if e.ticket != nil {
 			e.ticket.markAsUpdate()
 		}
-		nameSubject(e, ops)
+		nameFailedOp(e, ops)
 	}
 	return result, err
 }
 
-// nameSubject makes the error of a commit name the key or the queue of a write, instead of its position in a list
-// that the caller has not written.
-func nameSubject(e *Error, ops []Op) {
+// nameFailedOp makes the error of a commit name the key or the queue of the operation that failed.
+func nameFailedOp(e *Error, ops []Op) {
 	var i int
 	if _, err := fmt.Sscanf(e.Operation, "then[%d]", &i); err != nil || i < 0 || i >= len(ops) {
 		return
 	}
-	rest := strings.TrimPrefix(e.Detail, e.Operation+": ")
 	switch op := &ops[i]; {
 	case op.kind == opEnqueue || op.kind == opJob:
 		_, queue, _ := strings.Cut(strings.TrimSuffix(op.keys.start, "/"), "/")
-		e.Detail = "queue " + quoteShort(queue) + ": " + rest
+		e.nameSubject("queue " + quoteShort(queue))
 	case op.key != "":
-		e.Detail = "key " + quoteShort(op.key) + ": " + rest
+		e.nameSubject("key " + quoteShort(op.key))
 	}
 }

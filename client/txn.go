@@ -20,8 +20,12 @@ import (
 //		Commit(ctx)
 //
 // If all comparisons are true, the Then operations are executed; otherwise the Else operations are.
-// The transaction is applied atomically at one revision and each branch may write a key only once.
-// A Txn may be committed repeatedly, but is not safe for concurrent use.
+// The transaction is applied atomically at one revision. A Txn may be committed repeatedly, but is not safe for
+// concurrent use.
+//
+// Operations apply in order, and may put, delete, patch and add to one key repeatedly. Indexes, quotas and watches
+// see only the key's final value. The transaction fails with [ErrBadRequest] if it writes a key that its
+// OpDeleteRange covers, or has a range read or a touch between two writes of a key.
 //
 // If, Then and Else each accept up to 512 elements, and all nested transactions together another
 // 512. By default, a request is limited to 16 MiB.
@@ -69,7 +73,7 @@ type TxnResult struct {
 //
 // A read-only transaction without guards accepts a [Freshness] and is retried like a read. Any other
 // transaction is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
-// operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a guard
+// operation fails (for example with ErrKeyExists, ErrOutOfBounds, ErrNotUnique or ErrQuota) or a guard
 // fails (ErrGuardFailed). Error.Operation and Error.Key identify a failed operation.
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	return t.commit(ctx, paramsOf(opts, TxnOption.toTxn))
@@ -190,7 +194,7 @@ func (t *Txn) check(call string, depth int) *Error {
 		if cmp.invalid != nil {
 			return cmp.invalid
 		}
-		if cmp.observed != nil {
+		if cmp.message != nil {
 			continue
 		}
 		if cmp.op == "" {

@@ -15,7 +15,8 @@ import (
 // and whether more results follow.
 //
 // The results do not reflect the writes of this Tx, so Query returns [ErrBadRequest] if the Tx has written a key
-// under the index's prefix before the loop began. If Query fails, the update writes nothing.
+// under the index's prefix before the loop began. It also refuses a filter (see Query.Where). If Query fails, the
+// update writes nothing.
 func (tx *Tx) Query(index string, q Query) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		earlier := len(tx.ops)
@@ -26,11 +27,16 @@ func (tx *Tx) Query(index string, q Query) iter.Seq2[Item, error] {
 // QueryPage is like [Client.QueryPage], with the semantics of [Tx.Query]. With Query.Count, the commit depends on all
 // matches, and QueryPage returns [ErrTooLarge] if there are more than 100,000.
 func (tx *Tx) QueryPage(index string, q Query) (Page[Item], error) {
-	return tx.queryPage(index, q, len(tx.ops))
+	return fullPage(q, func(q Query) (Page[Item], error) { return tx.queryPage(index, q, len(tx.ops)) })
 }
 
 func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], err error) {
 	equal, _ := json.Marshal(q.Equal) // the query reports an invalid value
+	for _, c := range q.Where.list {
+		if c.Op == "==" || c.Op == "contains" {
+			equal = append(equal, c.Operand...)
+		}
+	}
 	err = tx.checkedRead(index+string(equal), fmt.Sprint(index, q), earlier, func(ctx context.Context, p *params) error {
 		page, err = tx.c.queryPage(ctx, index, q, p)
 		return err
@@ -38,7 +44,7 @@ func (tx *Tx) queryPage(index string, q Query, earlier int) (page Page[Item], er
 	return page, err
 }
 
-// List is like [Client.List], with the semantics of [Tx.Query]. It does not accept AtRevision.
+// List is like [Client.List], with the semantics of [Tx.Query]. It does not accept AtRevision or Where.
 func (tx *Tx) List(keys KeyRange, opts ...ListOption) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		err := tx.checkedRead(keys.start, fmt.Sprint("list", keys), len(tx.ops), func(ctx context.Context, p *params) error {
@@ -90,7 +96,7 @@ func (tx *Tx) addCheck(read namedRead, text string, earlier int) error {
 	if slices.ContainsFunc(tx.ops[:earlier], func(op Op) bool { return op.writesWithin(start, end) }) {
 		return refusal("update", trivetpb.Code_BAD_REQUEST, "a query or list would not see the earlier writes of this Tx to keys from %s: make it before those writes", quoteShort(start))
 	}
-	read.Compare = Compare{observed: check}
+	read.Compare = Compare{message: check}
 	tx.checks = append(tx.checks, read)
 	return nil
 }
@@ -98,7 +104,7 @@ func (tx *Tx) addCheck(read namedRead, text string, earlier int) error {
 // writesTo reports whether the Tx writes to a key that a query or list with the given name covers.
 func (tx *Tx) writesTo(name string) bool {
 	return slices.ContainsFunc(tx.checks, func(read namedRead) bool {
-		start, end := string(read.observed.Range.GetStart()), string(read.observed.Range.GetEnd())
+		start, end := string(read.message.Range.GetStart()), string(read.message.Range.GetEnd())
 		return read.name == name && slices.ContainsFunc(tx.ops, func(op Op) bool { return op.writesWithin(start, end) })
 	})
 }

@@ -159,6 +159,18 @@ func (v View[T]) OpPut(key string, value T, opts ...OpPutOption) Op {
 	return OpPut(v.prefix+key, text, opts...)
 }
 
+// OpInsert is like [View.OpPut], with the semantics of [OpInsert].
+func (v View[T]) OpInsert(key string, value T, opts ...OpPutOption) Op {
+	text, e := v.encode(key, value)
+	if e != nil {
+		return Op{invalid: e}
+	}
+	return OpInsert(v.prefix+key, text, opts...)
+}
+
+// OpRequire is [OpRequire] for a document of the view.
+func (v View[T]) OpRequire(key string) Op { return OpRequire(v.prefix + key) }
+
 // List returns an iterator over the documents in key order, like [Client.List]. For a value that
 // cannot be decoded, it yields the key with [ErrDocument] and continues. Any other error ends the
 // iteration. The key of [After] is relative to the prefix.

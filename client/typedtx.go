@@ -48,6 +48,14 @@ func (t TxView[T]) Put(key string, value T, opts ...OpPutOption) error {
 	return t.tx.Do(t.v.OpPut(key, value, opts...))
 }
 
+// Insert creates a document at commit, with the semantics of [Tx.Insert].
+func (t TxView[T]) Insert(key string, value T, opts ...OpPutOption) error {
+	return t.tx.Do(t.v.OpInsert(key, value, opts...))
+}
+
+// Require makes the commit fail unless a document exists, with the semantics of [Tx.Require].
+func (t TxView[T]) Require(key string) error { return t.tx.Do(t.v.OpRequire(key)) }
+
 // Delete deletes a document at commit.
 func (t TxView[T]) Delete(key string) error { return t.tx.Delete(t.v.prefix + key) }
 
@@ -72,11 +80,7 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 		return none, t.tx.abortOn(t.v.fails("encode", t.v.prefix+key, err))
 	}
 	op := OpPut(t.v.prefix+key, text)
-	if at, written := t.tx.written[op.key]; written {
-		op.params = t.tx.ops[at].params // keeps the lease or TTL of the buffered write
-	} else if doc.Item.Lease != 0 || doc.Item.Evictable {
-		op.params = &params{keepLease: true, evictable: doc.Item.Evictable}
-	}
+	op.params = t.tx.rewriteParams(op.key)
 	if err := t.tx.Do(op); err != nil {
 		return none, err
 	}

@@ -85,8 +85,8 @@ func (t *updateTurns) of(key string) *updateTurn {
 
 // committed records a successful commit for each key that the Tx both read and wrote.
 func (t *updateTurns) committed(tx *Tx, revision uint64, round time.Duration, conflicted bool) {
-	for key := range tx.written {
-		if read, ok := tx.read[key]; ok && key != tx.record {
+	for key, read := range tx.read {
+		if key != tx.record && len(tx.steps(key)) > 0 {
 			t.of(key).committed(read, revision, round, conflicted)
 		}
 	}

@@ -160,9 +160,10 @@ func TestUpdateCommitsNothingAfterARefusedWrite(t *testing.T) {
 			return func(n *float64, _ bool) error { *n = to; return nil }
 		}
 		for name, refused := range map[string]func(*client.Tx) error{
-			"Put":          func(tx *client.Tx) error { return tx.Put("", nil) },
-			"Delete":       func(tx *client.Tx) error { return tx.Delete("") },
-			"second write": func(tx *client.Tx) error { return tx.Do(client.OpAdd("n", 1), client.OpPut("n", nil)) },
+			"Put":     func(tx *client.Tx) error { return tx.Put("", nil) },
+			"Delete":  func(tx *client.Tx) error { return tx.Delete("") },
+			"Insert":  func(tx *client.Tx) error { return tx.Insert("", nil) },
+			"Require": func(tx *client.Tx) error { return tx.Require("") },
 			"too many": func(tx *client.Tx) error {
 				return tx.Do(slices.Repeat([]client.Op{c.Queue("q").OpEnqueue(nil)}, 600)...)
 			},

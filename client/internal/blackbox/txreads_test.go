@@ -167,7 +167,6 @@ func TestAnUpdateWritesNothingAfterAFailedGet(t *testing.T) {
 		key     string
 	}{
 		"an empty key":         {client.OpDelete("other"), ""},
-		"its own addition":     {client.OpAdd("n", 1), "n"},
 		"its own range":        {client.OpDeleteRange(client.Prefix("r/")), "r/1"},
 		"its own nested write": {client.OpTxn(c.Txn().Then(client.OpPut("nested", nil))), "nested"},
 	} {
