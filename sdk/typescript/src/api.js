@@ -10,7 +10,7 @@
  * @property {string} [id] The job in the path.
  * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
  */
-/** @typedef {Omit<RequestOptions, 'timeout' | 'wait'> & {timeout?: number, wait?: number} & Operation & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'avoidable' | 'unused' | 'label'>} ApiOptions */
+/** @typedef {Omit<RequestOptions, 'timeout' | 'wait'> & {timeout?: number, wait?: number} & Operation & Pick<Call, 'write' | 'urgent' | 'slow' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'avoidable' | 'unused' | 'label'>} ApiOptions */
 import { Batcher } from './batcher.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, orMissing, TrivetError } from './errors.js';
@@ -95,7 +95,7 @@ export class Api {
   }
 
   /**
-   * Sends a request that names its `op`, together with concurrent ones. A get of a missing key returns undefined.
+   * Sends a request together with concurrent ones, if it names its `op`. A get of a missing key returns undefined.
    * @template [T=OpResult]
    * @param {string} method
    * @param {string} path
@@ -104,8 +104,8 @@ export class Api {
    */
   operate(method, path, options) {
     const write = method !== 'GET' && !options.repeatable, began = now(), call = this.#prepare(method, path, options, write, began);
-    const batcher = write ? this.#batchers.writes : options.op === 'query' || options.op === 'range' ? this.#batchers.queries : this.#batchers.reads;
-    return /** @type {Promise<T>} */ (this.#follow(call, options, batcher.add(call, options.together || batcher.gathers() ? operationOf(call, options) : undefined, began), write));
+    const batcher = write ? this.#batchers.writes : options.op === 'get' || options.op === 'txn' ? this.#batchers.reads : this.#batchers.queries;
+    return /** @type {Promise<T>} */ (this.#follow(call, options, batcher.add(call, options.op && (options.together || batcher.gathers()) ? operationOf(call, options) : undefined, began), write));
   }
 
   /** @type {(method: string, path: string, options: ApiOptions, write: boolean, began: number) => Call} */
@@ -187,7 +187,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, avoidable, unused, label } = options;
+  const { query, guard, wait, signal, urgent, slow, stream, probed, commitTimeout, attempted, avoidable, unused, label } = options;
   for (const name in query) {
     if (query[name] !== undefined && query[name] !== null) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -202,7 +202,7 @@ function encode(method, path, options, write, deadline) {
   if (body !== undefined) headers['content-type'] = typeof body === 'string' ? 'application/json' : 'application/octet-stream';
   if (guard !== undefined) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, avoidable, unused, label };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, slow, stream, probed, commitTimeout, attempted, avoidable, unused, label };
 }
 
 /** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */

@@ -6,7 +6,7 @@ import { segment } from './encoding.js';
 import { TrivetError } from './errors.js';
 
 /** @type {(name: string, expected: string, value: unknown) => TrivetError} */
-const invalid = (name, expected, value) =>
+export const invalid = (name, expected, value) =>
   new TrivetError({ code: 'bad_request', status: 400, detail: `${name} must be ${expected}, not ${inspect(value)}` });
 
 /** @type {(value: unknown, least: bigint, most: bigint) => boolean} */
@@ -15,6 +15,9 @@ function isInteger(value, least, most) {
   const exact = BigInt(String(value));
   return exact >= least && exact <= most;
 }
+
+/** @type {(value: unknown) => value is import('./types.js').Time} */
+export const isTime = (value) => (types.isDate(value) ? !Number.isNaN(value.getTime()) : isTemporal(value, 'Instant'));
 
 const largestSum = 2n ** 63n - 1n;
 const largestRevision = BigInt(Number.MAX_SAFE_INTEGER);
@@ -25,10 +28,7 @@ const integer = ['an integer of at most 64 bits', (value) => isInteger(value, -l
 /** @type {Type} */
 const natural = ['an integer from 0 to 2^53 - 1', (value) => isInteger(value, 0n, largestRevision)];
 /** @type {Type} */
-const date = [
-  'a valid Date or a Temporal.Instant',
-  (value) => (types.isDate(value) ? !Number.isNaN(value.getTime()) : isTemporal(value, 'Instant')),
-];
+const date = ['a valid Date or a Temporal.Instant', isTime];
 
 /** @type {Map<string, Type>} */
 const typesByName = new Map([

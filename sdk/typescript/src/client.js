@@ -1,6 +1,7 @@
 /** @import * as t from './types.js' */
 import { Api, apiProperty } from './api.js';
 import { checkPatch, checkTypes, nameSegment, requireExistingKey, revisionOf } from './arguments.js';
+import { changeAll } from './bulk.js';
 import { requireValues } from './conditions.js';
 import { Config } from './config.js';
 import { milliseconds } from './duration.js';
@@ -12,7 +13,7 @@ import { lock, withLock } from './lock.js';
 import { OnceRecord } from './once.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { refuseOutsideWrites } from './outside-writes.js';
-import { list, matches, queryPage } from './pages.js';
+import { list, matches, partialPage, queryPage } from './pages.js';
 import { request } from './request.js';
 import { now, pause } from './time.js';
 import { transact, withSubject } from './transaction.js';
@@ -20,7 +21,7 @@ import { txOf } from './tx.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
-import { addOperation, addOptions, cancelOperation, enqueueFields, enqueueOptions, putFields, putOptions } from './writes.js';
+import { addOperation, addOptions, cancelOperation, copyPatch, enqueueFields, enqueueOptions, putFields, putOptions } from './writes.js';
 
 const storeMethods = /** @type {const} */ (['get', 'txn', 'delete']);
 const maxTxnOps = 512;
@@ -203,6 +204,28 @@ export class Trivet {
   }
 
   /**
+   * Applies a merge patch to the documents under a prefix that meet `where`, and returns their number. Each is changed
+   * once, and only while it matches. The call is not atomic, and is safe to repeat. Its timeout applies to each request.
+   * @param {string} prefix
+   * @param {object} patch
+   * @param {t.BulkOptions} [options]
+   * @returns {Promise<number>}
+   */
+  async patchAll(prefix, patch, options = {}) {
+    return changeAll(this.#api, prefix, { op: 'patch', json: copyPatch(patch) }, options);
+  }
+
+  /**
+   * Is `patchAll` for deleting.
+   * @param {string} prefix
+   * @param {t.BulkOptions} [options]
+   * @returns {Promise<number>}
+   */
+  async deleteAll(prefix, options = {}) {
+    return changeAll(this.#api, prefix, { op: 'delete' }, options);
+  }
+
+  /**
    * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if the key is new or has no expiry.
    * With `field`, it adds to that field of an existing document.
    * The value is a bigint beyond ±(2^53 - 1). Its type allows for that if the delta is a bigint.
@@ -291,7 +314,7 @@ export class Trivet {
   }
 
   /**
-   * Returns one page of an index's matches.
+   * Returns one page of an index's matches. It is empty only if no match is left.
    * @template [T=unknown]
    * @param {string} index
    * @param {t.PageQuery} [query]
@@ -309,7 +332,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   query(index, query = {}) {
-    return matches((page) => this.queryPage(index, page), query);
+    return matches((page) => (query.where ? partialPage(this.#api, index, page) : this.queryPage(index, page)), query);
   }
 
   /**

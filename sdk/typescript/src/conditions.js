@@ -7,7 +7,7 @@ const conditions = new Set([
   ...['if-match', 'if-none-match', 'trivet-guard', 'trivet-owner'],
 ]);
 /** These select keys. An empty one selects all. */
-const filters = new Set(['prefix', 'prefix64', 'equal', 'in']);
+const filters = new Set(['prefix', 'prefix64', 'equal', 'in', 'where']);
 const bounds = new Set(['key', 'key64', 'prefix', 'prefix64', 'start', 'start64', 'end', 'end64']);
 const operands = new Set(['key', 'key64', 'target', 'op', 'number', 'field', 'value', 'value64']);
 
@@ -44,9 +44,9 @@ export function requireNestedValues(part, kind) {
   if (typeof part !== 'object' || part === null || ArrayBuffer.isView(part)) return;
   const fields = /** @type {Record<string, unknown>} */ (part);
   requireValues(fields, fields.op === 'delete' ? 'delete' : kind);
-  for (const name of ['if', 'then', 'else', 'ops', 'add']) {
+  for (const name of ['if', 'where', 'then', 'else', 'ops', 'add']) {
     const parts = fields[name];
     if (!Array.isArray(parts)) continue;
-    for (const each of parts) requireNestedValues(each, name === 'if' ? 'comparison' : undefined);
+    for (const each of parts) requireNestedValues(each, name === 'if' || name === 'where' ? 'comparison' : undefined);
   }
 }

@@ -63,7 +63,7 @@ export function trace(call, traceparent) {
 export function observe(call, result, onCall) {
   const start = new Date();
   const began = now();
-  const report = (/** @type {CallInfo['error']} */ error) =>
+  const report = (/** @type {CallInfo['error']} */ error, /** @type {unknown} */ response = undefined) =>
     void guarded('onCall', () =>
       onCall({
         op: operation(call),
@@ -71,11 +71,12 @@ export function observe(call, result, onCall) {
         start,
         duration: now() - began,
         failedAttempts: call.failedAttempts ?? 0,
+        examined: Object(response).examined,
         error,
       }),
     );
   result.then(
-    () => report(undefined),
+    (response) => report(undefined, response),
     (error) => report(hasCode(error, 'key_not_found') && /^(get|touch)$/.test(operation(call)) ? undefined : error),
   );
 }

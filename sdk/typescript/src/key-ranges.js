@@ -6,6 +6,7 @@
 
 /** Follows every byte. */
 const last = '\u0100';
+const writes = ['put', 'delete', 'patch', 'add', 'touch'];
 
 /** @type {(a: KeyRange, b: KeyRange) => boolean} */
 export const overlap = (a, b) => a[0] < b[1] && b[0] < a[1];
@@ -20,11 +21,17 @@ export function rangeOf(key) {
 export const textOf = (bound) => Buffer.from(bound, 'latin1').toString();
 
 /** Returns the ranges that an operation may write. @type {(op: unknown) => KeyRange[]} */
-export function writtenBy(op) {
+export const writtenBy = (op) => rangesOf(op, writes);
+
+/** Is `writtenBy` with the keys that the operation requires. @type {(op: unknown) => KeyRange[]} */
+export const usedBy = (op) => rangesOf(op, [...writes, 'require']);
+
+/** @type {(op: unknown, kinds: string[]) => KeyRange[]} */
+function rangesOf(op, kinds) {
   const fields = /** @type {Record<string, unknown>} */ (op ?? {});
-  if (fields.op === 'txn') return [fields.then, fields.else].flat().flatMap(writtenBy);
+  if (fields.op === 'txn') return [fields.then, fields.else].flat().flatMap((each) => rangesOf(each, kinds));
   if (typeof fields.queue === 'string') return writtenBy({ op: 'delete', prefix: `queues/${fields.queue}/` });
-  if (!['put', 'delete', 'patch', 'add', 'touch'].includes(String(fields.op))) return [];
+  if (!kinds.includes(String(fields.op))) return [];
   const [key, prefix, start, end] = ['key', 'prefix', 'start', 'end'].map((name) => {
     const [text, base64] = [fields[name], fields[`${name}64`]];
     if (typeof text === 'string') return Buffer.from(text).toString('latin1');

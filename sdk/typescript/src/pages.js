@@ -1,16 +1,23 @@
 // Listings and index queries. With `onCheck`, they ask for the check of each page, on which a transaction can depend.
-/** @import { Api } from './api.js' */
+/** @import { Api, ApiOptions } from './api.js' */
 /** @import * as t from './types.js' */
 /** @typedef {(check: string) => void} OnCheck */
+/** @typedef {{items: t.RawItem[], next?: string, more?: boolean, last?: string, last64?: string, check: string}} Listed */
 import { nameSegment } from './arguments.js';
 import { milliseconds } from './duration.js';
-import { itemOf } from './encoding.js';
+import { duration, itemOf, stringify } from './encoding.js';
 import { common, withoutNulls } from './options.js';
+import { now } from './time.js';
+import { encodeWhere, timePositions } from './where.js';
 
-const pageSize = 1000;
+export const pageSize = 1000;
 const largestPage = 10_000;
+const pageBytes = 4 * 2 ** 20;
+/** The longest timeout that a member accepts. */
+const longestScan = 60_000;
 const values = 'json';
 const queryOptions = [
+  'where',
   'equal',
   'in',
   'start',
@@ -31,51 +38,98 @@ const queryOptions = [
 export async function* list(api, prefix, options, onCheck, limited) {
   if (prefix === undefined || prefix === null)
     throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
-  const shared = common(options, 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
-  for (let { limit = Infinity, after } = withoutNulls(options), after64; limit > 0;) {
-    /** @type {t.RequestOptions['query']} */
-    const query = {
-      prefix,
-      after,
-      after64,
-      values,
-      revision: options.revision,
-      reverse: options.reverse || undefined,
-      limit: Math.min(limit, pageSize),
-      check: onCheck && true,
-    };
-    // A plain first page is also a range, which can share a batch. Its result has `more` instead of `next`.
-    /** @type {boolean} */
-    const plain = prefix !== '' && (after ?? after64 ?? query.revision ?? query.reverse ?? query.check) === undefined;
-    /** @type {{items: t.RawItem[], next?: string, more?: boolean, check: string}} */
-    const { items, next, more, check } = await (plain
-      ? api.operate('GET', '/v1/kv', { ...shared, query, op: 'range' })
-      : api.json('GET', '/v1/kv', { ...(limited?.(shared) ?? shared), query }));
-    onCheck?.(check);
-    for (const raw of items) yield itemOf(raw);
-    if (!next && !more) return;
-    [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
+  const shared = common(options, 'where', 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
+  const conditions = encodeWhere(options.where);
+  const { revision, reverse, after } = withoutNulls(options);
+  const where = conditions && stringify(conditions);
+  const range = { prefix, where, values, revision, reverse: reverse || undefined, check: onCheck && true };
+  /** @type {ReturnType<typeof positionAfter>} */
+  let position = { after };
+  for (let limit = options.limit ?? Infinity; position && limit > 0;) {
+    const query = { ...range, ...position, limit: Math.min(limit, pageSize) };
+    const page = await listPage(api, query, limited?.(shared) ?? shared);
+    onCheck?.(page.check);
+    for (const raw of page.items) yield itemOf(raw);
+    [limit, position] = [limit - page.items.length, positionAfter(page)];
   }
 }
 
-/** @type {<T>(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<t.Page<T>>} */
+/** Sends one request of a listing. @type {(api: Api, query: NonNullable<ApiOptions['query']>, limits: ApiOptions) => Promise<Listed>} */
+export function listPage(api, query, limits) {
+  const { prefix, where, after, after64, revision, reverse, check } = query;
+  // A plain first page is also a range, which can share a batch. Its result has `more` instead of `next`.
+  const plain = prefix && (where ?? after ?? after64 ?? revision ?? reverse ?? check) === undefined;
+  return api.operate('GET', '/v1/kv', { ...limits, query, op: plain ? 'range' : undefined });
+}
+
+/**
+ * Returns the parameters that continue a listing, or undefined at its end. A filtered page may be empty, so it names the
+ * last key that it has examined.
+ * @type {(page: Listed) => {after?: string, after64?: string} | undefined}
+ */
+export function positionAfter({ items, next, more, last, last64 }) {
+  if (!next && !more) return undefined;
+  if (last ?? last64) return { after: last, after64: last64 };
+  return { after: items.at(-1)?.key, after64: items.at(-1)?.key64 };
+}
+
+/**
+ * Returns a page that is empty only at the end. A member ends a filtered page once it has examined enough documents, so
+ * that may take several requests, which share the timeout.
+ * @type {<T>(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<t.Page<T>>}
+ */
 export async function queryPage(api, index, query, onCheck) {
-  common(query, ...queryOptions, 'count');
-  const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
-  const body = { start_after: startAfter, end_at: endAt, check: onCheck && true, ...rest };
+  const { timeout = api.transport.config.timeout } = common(query, ...queryOptions, 'count');
+  const deadline = now() + timeout;
+  const limit = Math.min(query.limit ?? pageSize, largestPage);
+  const page = await requestPage(api, index, query, onCheck);
+  let [added, bytes] = [page.items, 0];
+  while (query.where?.length && page.next && page.items.length < limit) {
+    if ((bytes += sizeOf(added)) >= pageBytes) break;
+    const rest = { after: page.next, limit: limit - page.items.length, count: undefined, offset: undefined };
+    const more = await requestPage(api, index, { ...query, ...rest, timeout: Math.max(deadline - now(), 1) }, onCheck);
+    page.items = page.items.concat((added = more.items));
+    page.examined = (page.examined ?? 0) + (more.examined ?? 0);
+    if (more.next) page.next = more.next;
+    else delete page.next;
+  }
+  return decoded(page);
+}
+
+/** Is `queryPage` with one request, so that an iterator scans no further than its caller reads. @type {typeof queryPage} */
+export const partialPage = async (api, index, query, onCheck) => decoded(await requestPage(api, index, query, onCheck));
+
+/** @typedef {Omit<t.Page, 'items'> & {items: t.RawItem[]}} RawPage */
+
+/** @type {<T>(page: RawPage) => t.Page<T>} */
+const decoded = (page) => ({ ...page, items: page.items.map((raw) => itemOf(raw)) });
+
+/** @param {t.RawItem[]} items */
+const sizeOf = (items) =>
+  Buffer.byteLength(JSON.stringify(items, (_, value) => (typeof value === 'bigint' ? String(value) : value)));
+
+/** @type {(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<RawPage>} */
+async function requestPage(api, index, query, onCheck) {
+  const { timeout: given, signal, startAfter, endAt, where, ...rest } = withoutNulls(query);
+  const positional = { start_after: startAfter, end_at: endAt, times: timePositions(query) };
+  const body = { ...positional, where: encodeWhere(where), check: onCheck && true, ...rest };
   body.limit &&= Math.min(body.limit, largestPage);
-  /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[], check: string}} */
+  const timeout = milliseconds('timeout', given) ?? api.transport.config.timeout;
+  // A count with a filter scans in one request, which the member's default timeout must not cut short.
+  const slow = Boolean(body.where && body.count);
+  /** @type {RawPage & {check: string}} */
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
     op: 'query',
     subject: index,
-    timeout: milliseconds('timeout', timeout),
+    timeout,
+    slow,
+    query: { values, timeout: slow ? duration(Math.min(Math.max(timeout, 1), longestScan)) : undefined },
     signal,
-    query: { values },
     body,
     repeatable: true,
   });
   onCheck?.(check);
-  return { ...page, items: page.items.map((raw) => itemOf(raw)) };
+  return page;
 }
 
 /** @type {<T>(fetchPage: (query: t.Query) => Promise<t.Page<T>>, query: t.Query) => AsyncGenerator<t.Item<T>, void, undefined>} */

@@ -10,6 +10,7 @@
  * @property {OnceRecord} [record]
  * @property {(txn: Txn) => Promise<TxnResult>} [commit] Sends the commit, even if the function has written nothing.
  */
+import { keyOf } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
 import { conflictPause } from './fairness.js';
 import { refuseOutsideWrites } from './outside-writes.js';
@@ -17,6 +18,7 @@ import { isKey, ReadTurn } from './read-turn.js';
 import { now, pause } from './time.js';
 import { TxLimit } from './tx-limit.js';
 import { notAwaited } from './tx-read.js';
+import { keyExists } from './tx-replay.js';
 import { TxState } from './tx-state.js';
 
 /**
@@ -89,7 +91,7 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
     return undefined;
   }
   const then = state.operations();
-  turn.writes = then.length > 0;
+  turn.writes = !then.every(isRequire);
   if (record) {
     const { value64, result: decoded } = record.encode(result);
     if (record.key) then.push({ op: 'put', key: record.key, value64, ttl: record.ttl, ttl_pauses: true });
@@ -97,7 +99,8 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
   }
   if (then.length === 0 && guard === undefined && !commit) return (await consistent(state)) ? { result } : undefined;
   if (state.returnedEarly) throw notAwaited();
-  commit ??= (body) => state.api.operate('POST', '/v1/txn', { op: 'txn', body, guard, ...state.limits() });
+  const repeatable = guard === undefined && then.every(isRequire);
+  commit ??= (body) => state.api.operate('POST', '/v1/txn', { op: 'txn', body, guard, repeatable, ...state.limits() });
   refuseOutsideWrites(state.api, then); // this transaction may be part of another one's function
   try {
     const { succeeded, revision } = await commit({ if: comparisons(state), then });
@@ -113,19 +116,27 @@ async function attempt(state, turn, body, { keys = [], record, guard, commit }) 
 
 /**
  * Makes the error of a commit name the key or the queue of a write, instead of its position in a list that the caller
- * has not written.
- * @type {(error: unknown, writes: Op[]) => unknown}
+ * has not written. The failure of an insert gets a code of its own, because `precondition_failed` means a conflict.
+ * @type {(error: unknown, writes: object[]) => unknown}
  */
 export function withSubject(error, writes) {
   if (!(error instanceof TrivetError)) return error;
-  const [operation = '', position] = /^then\[(\d+)\]/.exec(error.problem.operation ?? '') ?? [];
-  const { key, queue } = /** @type {{key?: string, queue?: string}} */ (writes[Number(position)] ?? {});
+  const { operation = '' } = error.problem;
+  const [, position] = /^then\[(\d+)\]/.exec(operation) ?? [];
+  const write = /** @type {{key?: string, key64?: string, queue?: string, if_none_match?: boolean}} */ (
+    writes[Number(position)] ?? {}
+  );
+  const [{ key }, queue] = [keyOf(write), write.queue];
+  if (write.if_none_match && error.code === 'precondition_failed') return keyExists(key, error.problem);
   if (!key && !queue) return error;
   let { detail = error.problem.title ?? '' } = error.problem;
   if (detail.startsWith(operation)) detail = detail.slice(operation.length + 1).trimStart();
   detail = `${key ? 'key' : 'queue'} ${JSON.stringify(key || queue)}: ${detail}`;
   return new TrivetError({ ...error.problem, detail });
 }
+
+/** @param {Op} op */
+const isRequire = (op) => op?.op === 'require';
 
 /** @param {TxState} state */
 const comparisons = (state) => state.reads().map(([, comparison]) => comparison);

@@ -19,6 +19,7 @@ import { Bell, now, tick } from './time.js';
  * @property {AbortSignal} [signal]
  * @property {boolean} [write] Its outcome can be unknown.
  * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
+ * @property {boolean} [slow] It may scan for long, so a rival after the usual delay would only double the work.
  * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
  * @property {number} [commitTimeout] The member's limit for applying it, which doubles while commits take longer. The path must have no query.
  * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
@@ -41,6 +42,7 @@ const maxBalanced = 3;
 const maxUnready = 3;
 /** Bounds the memory of a call that outlasts a long outage. */
 const maxRemembered = 16;
+const longestPatience = 2000;
 const checkEvery = 250;
 /** The largest body that a member accepts, apart from a snapshot. It closes the connection without reading a larger one. */
 const maxBodyBytes = 16 * 2 ** 20;
@@ -110,7 +112,7 @@ export class Transport {
   set #current(member) { this.#survey.current = member; }
 
   /** How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload. */
-  get #patience() { return Math.min(Math.max(4 * this.#latency, 200), 2000); }
+  get #patience() { return Math.min(Math.max(4 * this.#latency, 200), longestPatience); }
 
   /** Reports whether an open attempt or a stream is at a member that should be left. @param {Attempt} attempt */
   misplaced({ member, node, began }) {
@@ -282,10 +284,10 @@ export class Transport {
    * That limit spares renewals, and attempts that much later ones have overtaken at a balancer.
    * @type {(attempt: Attempt, call: Call) => boolean}
    */
-  #stalled(attempt, { wait = 0, urgent }) {
+  #stalled(attempt, { wait = 0, urgent, slow }) {
     const { member, began } = attempt;
     if (this.misplaced(attempt)) return true;
-    if (now() - began < this.#patience + wait) return false;
+    if (now() - began < (slow ? longestPatience : this.#patience) + wait) return false;
     if (urgent || this.#silent(member) || (this.balanced && member.newest > began + wait + this.#patience / 2)) return true;
     if (now() - this.#rivaled < tick) return false;
     this.#rivaled = now();

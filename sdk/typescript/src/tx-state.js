@@ -9,15 +9,16 @@
  * @property {RawItem & OpResult} [raw] It is undefined if the key is missing.
  * @property {unknown} [texts] The document with strings for its numbers, if a double may change one of them.
  */
-import { isUtf8 } from 'node:buffer';
 import { setImmediate } from 'node:timers/promises';
 import { encodeTxn, encodeValue, hasInexactNumber, itemOf, parse, parseNumbersAsText, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
-import { coveredBy, overlap, rangeOf, textOf, writtenBy } from './key-ranges.js';
+import { coveredBy, overlap, rangeOf, textOf, usedBy, writtenBy } from './key-ranges.js';
 import { originalNumbers } from './numbers.js';
 import { runWithin } from './outside-writes.js';
 import { now, pause } from './time.js';
 import { notAwaited, TxRead } from './tx-read.js';
+import { replacesValue, replay } from './tx-replay.js';
+import { fixedValues } from './where.js';
 
 /** The limit on a transaction's comparisons, and on its operations. */
 const maxOperations = 512;
@@ -26,7 +27,7 @@ const maxOperations = 512;
 const refusal = (code, detail) => new TrivetError({ code, status: code === 'too_large' ? 413 : 400, detail });
 
 const tooLarge = () =>
-  refusal('too_large', `a transaction may read at most ${maxOperations} keys or pages, and write as many keys`);
+  refusal('too_large', `a transaction may read at most ${maxOperations} keys or pages, and make as many writes`);
 
 /** The reads and the buffered writes of one attempt of a transaction. */
 export class TxState {
@@ -38,8 +39,8 @@ export class TxState {
   #writes = [];
   /** For each of `#writes`, the `ops` as they were when it was made. @type {Op[][]} */
   #preceding = [];
-  /** The index in `#writes` of each key's operation. @type {Map<string, number>} */
-  #written = new Map();
+  /** The indexes in `#writes` of each key's writes and requires. @type {Map<string, number[]>} */
+  #steps = new Map();
   /** @type {Map<string, NumberText>} */
   #numbers = new Map();
   /** @type {Set<Promise<unknown>>} */
@@ -174,15 +175,16 @@ export class TxState {
     }
   }
 
-  /** Returns the items of keys, as the earlier puts and deletes have left them. @type {<T>(keys: readonly string[]) => Promise<(Item<T> | undefined)[]>} */
+  /** Returns the items of keys, as the earlier writes have left them. @type {<T>(keys: readonly string[]) => Promise<(Item<T> | undefined)[]>} */
   async getMany(keys) {
-    const own = keys.map((key) => this.#ownWrite(key));
-    for (const [i, key] of keys.entries()) if (!own[i]) this.saw(key);
-    const unread = keys.filter((key, i) => !own[i] && !this.#keys.has(key));
+    const steps = keys.map((key) => this.#replayable(key));
+    const needed = keys.filter((_, i) => !steps[i]?.some(replacesValue));
+    for (const key of needed) this.saw(key);
+    const unread = needed.filter((key) => !this.#keys.has(key));
     for (const key of unread) if (this.turn.isDue(key, key)) await this.turn.take(key, key);
     await this.load(unread);
     return keys.map((key, i) => {
-      const { raw, texts } = own[i] ?? this.#keys.get(key) ?? {};
+      const { raw, texts } = replay(key, this.#keys.get(key), steps[i] ?? []);
       if (!raw) return undefined;
       // The function may change the value in place, and then read the key again.
       const item = /** @type {Item<never>} */ (itemOf({ ...raw, json: copy(raw.json) }));
@@ -191,30 +193,33 @@ export class TxState {
     });
   }
 
-  /** @type {(key: string) => Read | undefined} */
-  #ownWrite(key) {
-    checkKey(key);
-    const op = this.buffered(key);
-    if (this.#inOps(key) || (op && !replacesValue(op))) {
-      const detail = `cannot read ${JSON.stringify(key)}: the result of its earlier write is not known until the commit`;
+  /** Returns the steps of a key, unless one of the `ops` may write it. @param {string} key */
+  #replayable(key) {
+    if (this.#inOps(checkKey(key), writtenBy)) {
+      const detail = `cannot read ${JSON.stringify(key)}: the result of its write in tx.ops is not known until the commit`;
       throw refusal('bad_request', detail);
     }
-    return op && (op.op === 'put' ? readOfPut(key, op.value64 ?? '') : {});
-  }
-
-  /** Returns the operation that a call of the `tx` has buffered for a key. @param {string} key */
-  buffered(key) {
-    return this.#writes[this.#written.get(key) ?? -1];
+    return this.#stepsOf(key);
   }
 
   /** @param {string} key */
-  #inOps(key) {
-    return this.ops.flatMap(writtenBy).some((written) => overlap(written, rangeOf(key)));
+  #stepsOf(key) {
+    return this.#steps.get(key)?.map((at) => /** @type {Op} */ (this.#writes[at])) ?? [];
+  }
+
+  /** Returns the last write that a call of the `tx` has buffered for a key. @param {string} key */
+  buffered(key) {
+    return this.#stepsOf(key).findLast(({ op }) => op !== 'require');
+  }
+
+  /** @type {(key: string, rangesOf: (op: Op) => KeyRange[]) => boolean} */
+  #inOps(key, rangesOf) {
+    return this.ops.flatMap(rangesOf).some((range) => overlap(range, rangeOf(key)));
   }
 
   /** Reports whether an operation may write the key. @param {string} key */
   writes(key) {
-    return this.#written.has(key) || this.#inOps(key);
+    return this.buffered(key) !== undefined || this.#inOps(key, writtenBy);
   }
 
   /** Reports whether an operation may write to what a read has covered. @param {string} name */
@@ -284,7 +289,7 @@ export class TxState {
    */
   async beginPages(kind, subject, query) {
     const earlier = this.#ranges();
-    const name = `\0${subject}\0${query.equal ?? ''}`;
+    const name = `\0${subject}\0${fixedValues(query)}`;
     const read = String(Object.entries({ ...query, timeout: 0, signal: 0 }));
     if (this.turn.isDue(name, read)) await this.turn.take(name, read);
     return (unchanged) => {
@@ -308,27 +313,31 @@ export class TxState {
   }
 
   /**
-   * Buffers an operation. A put or delete replaces an earlier put or delete of its key. Any other write must be the
-   * only one to its key.
+   * Buffers an operation. A put or a delete replaces the step of its key just before it, if that is one too, because
+   * below feature level 14 a transaction may write a key only once.
    * @param {Op} op
    */
   write(op) {
-    const key = 'key' in op ? checkKey(op.key) : undefined;
-    const at = (key === undefined ? undefined : this.#written.get(key)) ?? this.#writes.length;
+    if (!('key' in op)) return void this.#append(op);
+    const steps = this.#steps.get(checkKey(op.key)) ?? [];
+    const at = steps.at(-1) ?? -1;
     const earlier = this.#writes[at];
-    if (at === maxOperations) throw tooLarge();
-    if (earlier && !(replacesValue(earlier) && replacesValue(op))) {
-      const detail = `cannot combine ${earlier.op} and ${op.op} of ${JSON.stringify(key)} in one transaction`;
-      throw refusal('duplicate_key', detail);
+    if (!earlier || !isUnconditional(earlier) || !isUnconditional(op) || this.#inOps(op.key, usedBy)) {
+      return void this.#steps.set(op.key, [...steps, this.#append(op)]);
     }
-    if (earlier?.op === 'put' && op.op === 'put' && op.keep_lease) {
+    if (earlier.op === 'put' && op.op === 'put' && op.keep_lease) {
       // The TTL to keep is that of the earlier put.
       const { ttl, ttl_pauses, expires_at, keep_lease } = earlier;
       op = { ...op, ttl, ttl_pauses, expires_at, keep_lease };
     }
-    if (key !== undefined) this.#written.set(key, at);
     this.#writes[at] = op;
-    this.#preceding[at] ??= [...this.ops];
+  }
+
+  /** Returns the operation's index in `#writes`. @param {Op} op */
+  #append(op) {
+    if (this.#writes.length === maxOperations) throw tooLarge();
+    this.#preceding.push([...this.ops]);
+    return this.#writes.push(op) - 1;
   }
 
   /**
@@ -343,13 +352,12 @@ export class TxState {
     await setImmediate();
   }
 
-  /** Returns the writes and the `ops` in the order in which the function has made them. @returns {Op[]} */
+  /** Returns the `ops` in their order, with each write after those that were there when it was made. @returns {Op[]} */
   operations() {
     const all = this.ops.map(encodeTxn);
     let next = 0;
     for (const [i, op] of this.#writes.entries()) {
-      // The function may have removed some of the `ops` since, which has moved the others to lower indexes.
-      while (this.#preceding[i]?.includes(/** @type {Op} */ (this.ops[next]), next)) next++;
+      next = Math.max(next, endOf(this.#preceding[i] ?? [], this.ops));
       all.splice(i + next, 0, op);
     }
     return all;
@@ -357,7 +365,7 @@ export class TxState {
 
   /** Returns the keys that were both read and written, with the revisions that were read. @returns {[string, number][]} */
   replaced() {
-    const keys = [...this.#written.keys()].filter((key) => this.#keys.has(key));
+    const keys = [...this.#steps.keys()].filter((key) => this.#keys.has(key) && this.buffered(key));
     return keys.map((key) => [key, this.stored(key)?.mod_revision ?? 0]);
   }
 
@@ -372,8 +380,25 @@ export class TxState {
   }
 }
 
-/** @param {Op} op */
-const replacesValue = (op) => op.op === 'put' || op.op === 'delete';
+/** Reports whether a step is a put or a delete that no value of its key can fail. @param {Op} op */
+const isUnconditional = (op) => replacesValue(op) && !('if_none_match' in op);
+
+/**
+ * Returns the index in `ops` after the last of the `earlier` ones. The function may have added, moved or removed
+ * operations since, and the same object may occur more than once.
+ * @type {(earlier: Op[], ops: Op[]) => number}
+ */
+function endOf(earlier, ops) {
+  const left = [...earlier];
+  let end = 0;
+  for (let i = 0; i < ops.length && left.length > 0; i++) {
+    const at = left.indexOf(/** @type {Op} */ (ops[i]));
+    if (at < 0) continue;
+    left.splice(at, 1);
+    end = i + 1;
+  }
+  return end;
+}
 
 /** @param {string} key */
 function checkKey(key) {
@@ -394,16 +419,3 @@ const readOf = (text) => ({
   raw: parse(text),
   texts: hasInexactNumber(text) ? /** @type {RawItem} */ (parseNumbersAsText(text)).json : undefined,
 });
-
-/** Returns what a get finds after a put, except that the version and the revisions are 0. @type {(key: string, value64: string) => Read} */
-function readOfPut(key, value64) {
-  const bytes = Buffer.from(value64, 'base64');
-  const raw = { status: 200, key, version: 0, create_revision: 0, mod_revision: 0 };
-  try {
-    const text = isUtf8(bytes) ? bytes.toString() : '';
-    const json = parse(text);
-    return { raw: { ...raw, json }, texts: hasInexactNumber(`[${text}]`) ? parseNumbersAsText(text) : undefined };
-  } catch {
-    return { raw: { ...raw, value64 } };
-  }
-}

@@ -1,10 +1,9 @@
 /** @import { OnCheck } from './pages.js' */
 /** @import { TxState } from './tx-state.js' */
 /** @import * as t from './types.js' */
-import { checkPatch, checkTypes } from './arguments.js';
+import { checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
-import { parse, stringify } from './encoding.js';
 import { refuseUnknown } from './options.js';
 import { list, matches, queryPage } from './pages.js';
 import { firstOf } from './time.js';
@@ -12,6 +11,7 @@ import {
   addOperation,
   addOptions,
   cancelOperation,
+  copyPatch,
   enqueueFields,
   enqueueOptions,
   putFields,
@@ -30,6 +30,14 @@ export function txOf(state) {
       checkTypes(options);
       state.write(build());
     });
+
+  /** @type {(key: string, value: unknown, options: t.TxPutOptions) => t.Op & {op: 'put'}} */
+  const putOperation = (key, value, options) => ({
+    op: 'put',
+    key,
+    value64: state.encode(value, key),
+    ...putFields(options),
+  });
 
   /** Adds the limits of the transaction to those of a read. @type {<O extends t.CallOptions>(options: O) => O} */
   const limited = (options) => {
@@ -76,14 +84,11 @@ export function txOf(state) {
       state.reading(async () => checkedPage(index, query, await state.beginPages('query', index, query))),
     query: (index, query = {}) =>
       iterate('query', index, query, (onCheck) => matches((page) => checkedPage(index, page, onCheck), query)),
-    put: (key, value, options = {}) =>
-      write(options, putOptions, () => ({ op: 'put', key, value64: state.encode(value, key), ...putFields(options) })),
-    // The patch is copied, because the function may change it before the commit.
-    patch: (key, patch, options = {}) =>
-      write(options, [], () => {
-        checkPatch(patch);
-        return { op: 'patch', key, json: parse(stringify(patch)) };
-      }),
+    put: (key, value, options = {}) => write(options, putOptions, () => putOperation(key, value, options)),
+    insert: (key, value, options = {}) =>
+      write(options, putOptions, () => ({ ...putOperation(key, value, options), if_none_match: true })),
+    require: (key, options = {}) => write(options, [], () => ({ op: 'require', key })),
+    patch: (key, patch, options = {}) => write(options, [], () => ({ op: 'patch', key, json: copyPatch(patch) })),
     delete: (key, options = {}) => write(options, [], () => ({ op: 'delete', key })),
     add: (key, ...given) => {
       const [delta, options = {}] = given.length > 0 ? given : [1];

@@ -47,6 +47,8 @@ export interface CallInfo {
   duration: number;
   /** The attempts that were retried or left unanswered. */
   failedAttempts: number;
+  /** The number of documents that the member has read for a query or a listing with `where`. Each request is reported on its own. */
+  examined?: number;
   /** A missing key is no error. The message may contain the key. */
   error?: TrivetError;
 }
@@ -97,23 +99,32 @@ export interface TransactionOptions extends WriteOptions {
  * The reads and writes of a transaction. Its calls work like the client's, but its writes are buffered until the commit,
  * and so return nothing. If a call fails, the transaction does not commit, even if its function catches the error.
  *
- * A list or a query does not see the transaction's writes, so it is refused after a write to a key that it covers.
+ * The writes of a key apply in the order of their calls, and change it once. A list or a query does not see them, so it is
+ * refused after a write to a key that it covers. It is also refused if its `where` has a filter.
  */
 export interface Tx extends Pick<Trivet, 'list' | 'query' | 'queryPage'> {
-  /** Sees an earlier `put`, whose item has 0 as its version and revisions, or `delete`. It is refused after any other write of the key. */
+  /**
+   * Sees the earlier writes, except those in `ops`, after which it is refused. A written item has 0 as its version and
+   * revisions. After a `patch` or an `add`, it reads the key, so the commit depends on that.
+   */
   get<T = unknown>(key: string): Promise<Item<T> | undefined>;
   getMany<T = unknown>(keys: readonly string[]): Promise<(Item<T> | undefined)[]>;
-  /** Replaces an earlier `put` or `delete` of the key. The numbers that `get` has read from the key keep their digits. */
+  /** The numbers that `get` has read from the key keep their digits. */
   put(key: string, value: unknown, options?: TxPutOptions): void;
-  /** Replaces an earlier `put` or `delete` of the key. */
+  /** Is a `put` that fails the transaction with `key_exists` if the key exists at the commit. It reads nothing, and never conflicts. */
+  insert(key: string, value: unknown, options?: TxPutOptions): void;
+  /** Fails the transaction with `key_not_found` unless the key exists at the commit. It reads nothing, and never conflicts. */
+  require(key: string): void;
   delete(key: string): void;
-  /** It must be the only write of its key. */
   patch(key: string, patch: object): void;
-  /** It must be the only write of its key. If the sum is out of bounds, the transaction fails with `out_of_bounds`. */
+  /** If the sum is out of bounds, the transaction fails with `out_of_bounds`. */
   add(key: string, delta?: Integer, options?: TxAddOptions): void;
   enqueue(queue: string, value: unknown, options?: TxEnqueueOptions): void;
   cancelJob(queue: string, job: JobName): void;
-  /** Push any other operation of the API here, such as the deletion of a prefix. All writes apply in the order in which they were made. */
+  /**
+   * Push any other operation of the API here, such as the deletion of a prefix. These apply in the array's order, and each
+   * call of the `tx` applies after those that were in the array when it was made.
+   */
   readonly ops: Op[];
 }
 /** Identifies a request that applies once. Its record is the key `prefix + key`. */
@@ -145,7 +156,20 @@ export interface TxAddOptions {
   /** A JSON pointer, such as `'/stock'`, to the field of an existing document that holds the counter. */
   field?: string;
 }
-export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number; revision?: number }
+/** A field's JSON pointer, an operator and its operand. A field that is missing or null meets only `is_null`. */
+export type Condition =
+  | readonly [field: string, op: '==' | '!=' | '<' | '<=' | '>' | '>=' | 'contains', operand: Scalar]
+  | readonly [field: string, op: 'in', operands: readonly Scalar[]]
+  | readonly [field: string, op: 'prefix', operand: string]
+  | readonly [field: string, op: 'is_null' | 'is_not_null'];
+export type Operator = Condition[1];
+/** Up to 12 conditions, which must all hold. A `Time` is compared as an instant, and a string as text unless the index says otherwise. */
+export type Where = readonly Condition[];
+export interface BulkOptions extends CallOptions {
+  /** Omit it to change every key under the prefix. It must not be empty or undefined. */
+  where?: Where;
+}
+export interface ListOptions extends CallOptions { where?: Where; after?: string; reverse?: boolean; limit?: number; revision?: number }
 export type JobName = { id: string; unique?: never } | { unique: string; id?: never };
 export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}
 export interface TxEnqueueOptions {
@@ -194,6 +218,8 @@ export interface IndexSpec {
   fields: { field: string; type: 'text' | 'decimal' | 'boolean' | 'time'; fold?: 'ascii'; default?: Scalar; each?: boolean }[];
 }
 export interface Query extends CallOptions {
+  where?: Where;
+  /** This and the next six options select by the position of the index's fields, and cannot be combined with `where`. */
   equal?: Scalar[];
   in?: Scalar[];
   start?: Scalar;
@@ -208,7 +234,7 @@ export interface Query extends CallOptions {
   offset?: number;
 }
 export interface PageQuery extends Query { count?: boolean }
-export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number }
+export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number; examined?: number }
 
 // Transactions and problems are the API's JSON. A condition or a bound of a write must have a value. Any other field
 // that is null counts as absent, except that `json: null` is the JSON value null where a value or an operand is needed.
@@ -220,15 +246,16 @@ export interface RawItem extends Payload {
 type RawDuration = Duration | string;
 type Key = { key: string } | { key64: string };
 type Range = { prefix: string } | { start: string; end?: string };
-export type Compare = { unchanged: string } | (Key | { prefix: string }) & Payload & {
+export interface RawCondition { field: string; op: Operator; json?: unknown; target?: 'field' | 'time' }
+export type Compare = { unchanged: string } | (Key & { where: RawCondition[] }) | (Key | { prefix: string }) & Payload & {
   target: 'value' | 'version' | 'create_revision' | 'mod_revision' | 'lease' | 'field' | 'time';
-  op: '==' | '!=' | '<' | '<=' | '>' | '>=' | 'is_null' | 'is_not_null';
+  op: Operator;
   number?: number;
   field?: string;
 };
 export type Op =
-  | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: RawDuration; ttl_pauses?: boolean; expires_at?: Time | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'get' | 'require' } & Key)
+  | ({ op: 'put'; if_none_match?: boolean; ttl?: RawDuration; ttl_pauses?: boolean; expires_at?: Time | string; lease?: number; keep_lease?: boolean; keep_value?: boolean; evictable?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | { prefix: string } | { start: string; end: string } | { all: true; start?: string; end?: string }))
   | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: RawDuration } & Key)
   | ({ op: 'touch'; ttl?: RawDuration } & Key)

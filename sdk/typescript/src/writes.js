@@ -1,9 +1,9 @@
 // The fields of the writes that both a client and a transaction offer, so that their options mean the same in both.
 /** @import * as t from './types.js' */
-import { checkExpiry, checkTypes } from './arguments.js';
+import { checkExpiry, checkPatch, checkTypes, invalid } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
-import { duration } from './encoding.js';
+import { duration, parse, stringify } from './encoding.js';
 import { TrivetError } from './errors.js';
 import { refuseUnknown } from './options.js';
 
@@ -40,6 +40,14 @@ export const enqueueFields = (options) => ({
   unique: options.unique,
   replace: options.replace || undefined,
 });
+
+/** Returns a copy of a merge patch, because the caller may change it before it is sent. @type {(patch: object) => object} */
+export function copyPatch(patch) {
+  checkPatch(patch);
+  const text = stringify(patch);
+  if (!text.startsWith('{')) throw invalid('the patch', 'a JSON object', patch);
+  return parse(text);
+}
 
 /** @type {(key: string, delta: t.Integer, options: t.TxAddOptions) => t.Op} */
 export function addOperation(key, delta, options) {

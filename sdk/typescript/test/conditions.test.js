@@ -24,7 +24,7 @@ const refused = {
   ...refuse(absentOrEmpty, 'if ifRevision if_match if_none_match min max unique unchanged once'),
   ...refuse([...absentOrEmpty, []], 'guard'),
   // An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
-  ...refuse(absent, 'prefix prefix64 equal in'),
+  ...refuse(absent, 'prefix prefix64 equal in where'),
 };
 const refusedIn = {
   delete: refuse(absentOrEmpty, 'key key64 prefix prefix64 start start64 end end64'),
@@ -87,6 +87,8 @@ const calls = {
   cancelJob: [(o) => trivet.cancelJob(key, { unique: 'a' }, o)],
   patch: [(o) => trivet.patch(key, {}, o)],
   delete: [(o) => trivet.delete(key, o)],
+  patchAll: [(o) => trivet.patchAll(key, {}, o)],
+  deleteAll: [(o) => trivet.deleteAll(key, o)],
   add: [(o) => trivet.add(key, 1, o)],
   touch: [(o) => trivet.touch(key, o)],
   txn: [(o) => trivet.txn({ then: [write] }, o), (o) => trivet.txn({ then: [write], ...o })],
@@ -141,7 +143,7 @@ test('a misspelled field in the result of updateOnce fails the update', async ()
 
 test('every route for operations refuses their conditions without a value', async () => {
   const api = JSON.parse(readFileSync(new URL('../../../httpapi/openapi.json', import.meta.url), 'utf8'));
-  const { Compare, Increment, TxnOp, BatchOp } = api.components.schemas;
+  const { Compare, Condition, Increment, TxnOp, BatchOp } = api.components.schemas;
   /** @type {[string, object][]} */
   const cases = [];
   const add = (schema, kind, operation) => {
@@ -155,6 +157,12 @@ test('every route for operations refuses their conditions without a value', asyn
   }
   const comparison = { key, target: 'version', op: '>', number: 0 };
   add(Compare, 'comparison', (fields) => ({ op: 'txn', if: [{ ...comparison, ...fields }], then: [write] }));
+  const condition = { field: '', op: '==', json: 1 };
+  add(Condition, 'comparison', (fields) => ({
+    op: 'txn',
+    if: [{ key, where: [{ ...condition, ...fields }] }],
+    then: [write],
+  }));
   add(Increment, undefined, (fields) => ({ op: 'patch', key, add: [{ field: '', delta: 1, ...fields }] }));
   assert.ok(cases.some(([name, { op }]) => op === 'delete' && name === 'end'));
 

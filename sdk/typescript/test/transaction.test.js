@@ -117,6 +117,51 @@ test('the writes keep their order if operations are removed from tx.ops', async 
   );
 });
 
+test('a write stays after the operations that preceded it, if others are inserted before them', async () => {
+  const queue = randomUUID();
+  const [one, two, three, five] = [1, 2, 3, 5].map((json) => ({ op: 'enqueue', queue, json }));
+  await trivet.transaction((tx) => {
+    tx.ops.push(three);
+    tx.enqueue(queue, 4);
+    tx.ops.unshift(one);
+    tx.ops.splice(1, 0, two);
+    tx.ops.push(five);
+    tx.enqueue(queue, 6);
+  });
+  const { jobs } = await trivet.request('POST', `/v1/queues/${queue}/receive?values=json`, { body: { limit: 10 } });
+  assert.deepEqual(
+    jobs.map((job) => job.json),
+    [1, 2, 3, 4, 5, 6],
+  );
+});
+
+test('a replay keeps the digits that a double would lose', async () => {
+  const [, a, b] = newKeys();
+  await trivet.put(a, Buffer.from('{"price":1.10,"sizes":[2.0],"n":9007199254740992}'));
+  await trivet.put(b, 2n ** 62n);
+  const seen = await trivet.transaction(async (tx) => {
+    tx.add(a, 1, { field: '/n' });
+    tx.patch(a, { id: 2n ** 70n });
+    tx.add(b, 1n);
+    const [document, counter] = await tx.getMany([a, b]);
+    tx.put(a, document.value);
+    return counter.value;
+  });
+  assert.equal(seen, 2n ** 62n + 1n);
+  assert.equal(String(await trivet.getBytes(a)), `{"price":1.10,"sizes":[2.0],"n":9007199254740993,"id":${2n ** 70n}}`);
+});
+
+test('a get does not see the writes that are made while it is in flight', async () => {
+  const [, a] = newKeys();
+  const seen = await trivet.transaction(async (tx) => {
+    tx.add(a, 1);
+    const early = tx.get(a);
+    tx.add(a, 10);
+    return [(await early).value, (await tx.get(a)).value];
+  });
+  assert.deepEqual(seen, [1, 11]);
+});
+
 test('a write through the client that starts after the function has returned is not repeated', async () => {
   const [, a, b, c] = newKeys();
   const additions = [];

@@ -42,6 +42,8 @@ export async function usage(trivet: Trivet): Promise<number> {
     tx.add('item', -1, { field: '/stock', min: 0 });
     // @ts-expect-error A write of a transaction depends on what the transaction has read.
     tx.put('n', 1, { ifRevision: 0 });
+    tx.require('item');
+    tx.insert('order', { total }, { ttl: '1h' });
     // @ts-expect-error A job has one name.
     tx.cancelJob('q', { id: 'a', unique: 'b' });
     return (await tx.get<number>('n'))?.value ?? 0;
@@ -52,6 +54,13 @@ export async function usage(trivet: Trivet): Promise<number> {
   await trivet.update('n', () => 1, { idempotencyKey: 'a' });
   // @ts-expect-error The function returns the values and a result.
   await trivet.updateOnce<number>(once, ['n'], () => [1]);
+  total += await trivet.patchAll('a/', { carrier: 'post' }, { where: [['/carrier', 'is_null'], ['/due', '<', new Date()]] });
+  await trivet.queryPage('i', { where: [['/n', 'in', [1, 2n]], ['/name', 'prefix', 'a']] });
+  await trivet.txn({ if: [{ key: 'a', where: [{ field: '/n', op: '!=', json: 1 }] }], then: [{ op: 'require', key: 'b' }] });
+  // @ts-expect-error A test for null is an operator.
+  trivet.list('a/', { where: [['/carrier', '==', null]] });
+  // @ts-expect-error There is no such operator.
+  await trivet.deleteAll('a/', { where: [['/name', 'like', 'a%']] });
   await (await startServer()).trivet.every('q', 60_000, { onError: console.error });
   new Trivet({ onCall: ({ op, error }) => console.log(op, error?.code), traceparent: () => undefined });
   return total + (await trivet.add('n')).value + (await trivet.add('n', 2)).value + ((await trivet.getMany<number>(['n']))[0]?.value ?? 0);
