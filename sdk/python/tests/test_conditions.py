@@ -31,7 +31,7 @@ REFUSED = {
     **refuse(ABSENT_OR_EMPTY, "if if_revision if_match if_none_match min max unique unchanged once"),
     **refuse([*ABSENT_OR_EMPTY, []], "guard"),
     # An empty filter of a read asks for everything, and an empty list of comparisons is computed, not missing.
-    **refuse(ABSENT, "prefix prefix64 equal in"),
+    **refuse(ABSENT, "prefix prefix64 equal in where"),
 }
 REFUSED_IN = {
     "delete": refuse(ABSENT_OR_EMPTY, "key key64 prefix prefix64 start start64 end end64"),
@@ -92,7 +92,9 @@ class ConditionsTest(unittest.TestCase):
             "transaction": partial(client.transaction, lambda tx: tx.put(key, 2)),
             "cancel_job": partial(client.cancel_job, key, unique="a"),
             "patch": partial(client.patch, key, {}),
+            "patch_all": partial(client.patch_all, key, {}),
             "delete": partial(client.delete, key),
+            "delete_all": partial(client.delete_all, key),
             "add": partial(client.add, key),
             "touch": partial(client.touch, key),
             "txn": partial(client.txn, then=[self.write]),

@@ -9,6 +9,7 @@ from ._once import Once
 from ._tx import AsyncTx, Tx
 from ._values import Change, Counter, Deleted, Item, Page, Snapshot, TxnResult, Written
 from ._watch import AsyncWatch, Watch
+from ._where import Condition
 
 __all__ = [
     "AsyncClient",
@@ -19,6 +20,7 @@ __all__ = [
     "CallInfo",
     "Change",
     "Client",
+    "Condition",
     "Counter",
     "Deleted",
     "Item",

@@ -141,8 +141,12 @@ class Api:
         unused: Callable[[Response], object] | None = None,
         label: str = "",
         operation: Operation | None = None,
+        paged: bool = False,
     ) -> Response | dict[str, Any]:
-        """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes."""
+        """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes.
+
+        A `paged` call returns its document, whose `examined` goes to the hook.
+        """
         if self.closed and not cleanup:
             raise TrivetError(CLOSED.copy())
         once = not repeatable and method not in ("GET", "HEAD")
@@ -192,7 +196,9 @@ class Api:
                 conceal_keys(error)
             self.hooks.report(call, ticket.began, error)
             raise
-        self.hooks.report(call, ticket.began, None)
+        if paged and isinstance(response, Response):
+            response = self.decode(response.content)
+        self.hooks.report(call, ticket.began, None, response.get("examined") if isinstance(response, dict) else None)
         return response
 
     def _batcher(self, process: Process, kind: str) -> Batcher:

@@ -1,5 +1,5 @@
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from inspect import iscoroutinefunction
 from typing import Any, cast
 
@@ -14,6 +14,7 @@ from ._schedule import Schedule
 from ._tx import AsyncTx, Tx
 from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
+from ._where import Condition
 from ._worker import Worker
 
 _WORK_TIMES = ("visibility", "job_timeout", "grace", "backoff", "max_backoff")
@@ -43,7 +44,9 @@ class Client(BaseClient):
     update_many = blocking(Calls.update_many)
     update_once = blocking(Calls.update_once)
     patch = blocking(Calls.patch)
+    patch_all = blocking(Calls.patch_all)
     delete = blocking(Calls.delete)
+    delete_all = blocking(Calls.delete_all)
     add = blocking(Calls.add)
     touch = blocking(Calls.touch)
     txn = blocking(Calls.txn)
@@ -70,14 +73,18 @@ class Client(BaseClient):
         self,
         prefix: str,
         *,
+        where: Sequence[Condition] = OMITTED,
         after: str | None = None,
         reverse: bool = False,
         limit: int | None = None,
         revision: int | None = None,
         timeout: Duration | None = None,
     ) -> Iterator[Item]:
-        """Iterates over the keys with a prefix, in byte order. Each page reads the current state, or that of `revision`."""
-        return iter(of_prefix(self, prefix, after, reverse, limit, revision, timeout))
+        """Iterates over the keys with a prefix, in byte order. Each page reads the current state, or that of `revision`.
+
+        With `where`, such as `[("/stock", ">", 0)]`, it yields only the documents that meet all the conditions.
+        """
+        return iter(of_prefix(self, prefix, where, after, reverse, limit, revision, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
         """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
@@ -158,6 +165,7 @@ class AsyncClient(Calls):
         self,
         prefix: str,
         *,
+        where: Sequence[Condition] = OMITTED,
         after: str | None = None,
         reverse: bool = False,
         limit: int | None = None,
@@ -165,7 +173,7 @@ class AsyncClient(Calls):
         timeout: Duration | None = None,
     ) -> AsyncIterator[Item]:
         """Like `Client.list`."""
-        return aiter(of_prefix(self, prefix, after, reverse, limit, revision, timeout))
+        return aiter(of_prefix(self, prefix, where, after, reverse, limit, revision, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
         """Like `Client.query`."""

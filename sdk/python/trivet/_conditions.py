@@ -20,7 +20,7 @@ _CONDITIONS = {
     "once",
 }
 _CONDITIONS |= {"if-match", "if-none-match", "trivet-guard", "trivet-owner"}
-_FILTERS = {"prefix", "prefix64", "equal", "in"}  # these select keys, and an empty one selects all
+_FILTERS = {"prefix", "prefix64", "equal", "in", "where"}  # these select keys, and an empty one selects all
 _BOUNDS = {"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64"}
 _OPERANDS = {"key", "key64", "target", "op", "number", "field", "value", "value64"}
 

@@ -31,6 +31,8 @@ class CallInfo:
     """A missing key is no error, and a canceled call has the code `aborted`. The message may contain a key."""
     index: str | None = None
     """The name of the index that the call queries or manages, if any."""
+    examined: int | None = None
+    """The number of documents that the member has read for a query or a listing with `where`."""
 
 
 def _operation(call: Call) -> str:
@@ -74,7 +76,7 @@ class Hooks:
         except Exception:
             log.exception("the hook traceparent has failed")
 
-    def report(self, call: Call, began: float, failure: BaseException | None) -> None:
+    def report(self, call: Call, began: float, failure: BaseException | None, examined: int | None = None) -> None:
         """`began` is on the monotonic clock."""
         if not self.on_call or isinstance(failure, GeneratorExit):  # the garbage collector is not the caller
             return
@@ -93,9 +95,8 @@ class Hooks:
         op, duration = call.label or _operation(call), time.monotonic() - began
         missed = error and error.code == "key_not_found" and op in ("get", "touch")
         index = found[1] if (found := _INDEX.match(call.target)) else None
+        error = None if missed else error
         try:
-            self.on_call(
-                CallInfo(op, time.time() - duration, duration, call.failed_attempts, None if missed else error, index)
-            )
+            self.on_call(CallInfo(op, time.time() - duration, duration, call.failed_attempts, error, index, examined))
         except Exception:
             log.exception("the hook on_call has failed")

@@ -1,7 +1,7 @@
 """Finds the keys that an operation may write, and those that a page covers."""
 
 from base64 import b64decode, urlsafe_b64decode
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 KeyRange = tuple[str, str]
 """A start and an exclusive end. Each character is one byte, so that the bounds compare as keys do."""
@@ -21,16 +21,16 @@ def text_of(bound: str) -> str:
     return bound.encode("latin-1").decode(errors="replace")
 
 
-def written_by(ops: Iterable[object], touches: bool = True) -> Iterator[KeyRange]:
-    """Yields the ranges that operations may write."""
+def written_by(ops: Iterable[object], also: Container[str] = ("touch",)) -> Iterator[KeyRange]:
+    """Yields the ranges that operations may write. The kinds of operations in `also` count as writes."""
     for op in ops:
         if not isinstance(op, Mapping):
             continue
         if op.get("op") == "txn":
-            yield from written_by([*(op.get("then") or ()), *(op.get("else") or ())], touches)
+            yield from written_by([*(op.get("then") or ()), *(op.get("else") or ())], also)
         elif "queue" in op:
             yield from written_by([{"op": "delete", "prefix": f"queues/{op['queue']}/"}])
-        elif op.get("op") not in ("put", "delete", "patch", "add") and not (touches and op.get("op") == "touch"):
+        elif op.get("op") not in ("put", "delete", "patch", "add") and op.get("op") not in also:
             continue
         elif (key := _bound(op, "key")) is not None:
             yield key, key + "\0"

@@ -18,4 +18,4 @@ def refuse_outside_writes(api: Api, ops: Sequence[object]) -> None:
     """Checks operations that a client is about to send. A touch is allowed, because it normally keeps the revision."""
     for state in RUNNING.get():
         if state.api is api:  # another client may belong to another cluster
-            state.refuse_outside(written_by(ops, touches=False))
+            state.refuse_outside(written_by(ops, also=()))

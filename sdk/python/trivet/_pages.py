@@ -1,16 +1,16 @@
 """The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
 from ._api import Parameters
 from ._arguments import check_naturals
-from ._calls import Calls, Reader
+from ._query import PAGE_SIZE, Query, Reader
 from ._runtime import run
-from ._values import Duration, Item, item_of
+from ._values import Duration, Item, item_of, last_examined
+from ._where import Condition, where_parameter
 
-PAGE_SIZE = 1000
 Fetched = tuple[list[Item], str | None]  # a page, and where the next one starts
 
 
@@ -45,32 +45,40 @@ class Pages:
 
 
 def of_prefix(
-    client: Reader, prefix: str, after: str | None, reverse: bool, limit: int | None, revision: int | None, timeout: Duration | None
+    client: Reader,
+    prefix: str,
+    where: Sequence[Condition],
+    after: str | None,
+    reverse: bool,
+    limit: int | None,
+    revision: int | None,
+    timeout: Duration | None,
 ) -> Pages:
     if prefix is None:
         raise TypeError('the prefix is None: to list every key, pass ""')
     check_naturals(revision=revision)
+    conditions = where_parameter(where)
 
     async def fetch(after: str | None, size: int) -> Fetched:
         query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size, "revision": revision}
-        check = {"check": client._checking or None}
+        selection: Parameters = {"where": conditions, "check": client._checking or None}
         options = await client._begin_page(timeout)
-        # A plain first page is also a range, which can share a batch. Its result has `more` instead of `next`.
-        if prefix and after is None and revision is None and not (reverse or client._checking):
+        # A plain first page is also a range, which can share a batch.
+        if prefix and after is None and revision is None and not (reverse or conditions or client._checking):
             options = {**options, "operation": ("range", {})}
-        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **check}, **options))
-        items = [item_of(raw) for raw in page["items"]]
-        return items, items[-1].key if page.get("next") or page.get("more") else None
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **selection}, paged=True, **options))
+        return [item_of(raw) for raw in page["items"]], last_examined(page)
 
     return Pages(fetch, after, limit)
 
 
-def of_index(client: Reader, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
-    async def fetch(after: str | None, size: int) -> Fetched:
-        page = await Calls.query_page(client, index, limit=size, after=after, **query)
-        query["offset"] = None
-        return page.items, page.next
-
-    if query.get("count"):
+def of_index(client: Reader, index: str, after: str | None, limit: int | None, options: dict[str, Any]) -> Pages:
+    if options.get("count"):
         raise TypeError("query takes no count: use query_page")
+    query = Query(client, index, **options)
+
+    async def fetch(after: str | None, size: int) -> Fetched:
+        page = await query.fetch(after, size)
+        return [item_of(raw) for raw in page["items"]], page.get("next")
+
     return Pages(fetch, after, limit)

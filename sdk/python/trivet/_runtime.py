@@ -11,7 +11,8 @@ import select
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextvars import ContextVar
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -63,6 +64,9 @@ class Runtime(Protocol[E]):
     def spawn(self, function: Background, ended: Callable[[], None] | None = None) -> Callable[[], object]:
         """Starts a thread or a task. The result cancels it, if the runtime can. `ended` runs even if it is canceled before its start."""
 
+    async def gather(self, functions: Sequence[Background]) -> list[BaseException]:
+        """Runs one or more functions at once, in the caller's context. Returns their errors when all have ended."""
+
     async def finish(self, function: Background) -> None:
         """Runs a cleanup, which continues even if its caller is canceled."""
 
@@ -94,6 +98,10 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
 def like(_: Callable[Concatenate[Any, P], T]) -> Callable[[Callable[..., T]], Callable[Concatenate[Any, P], T]]:
     """Gives a method that passes on its arguments the parameter types of another."""
     return lambda method: method
+
+
+def _complete(function: Background) -> object:
+    return run(function())
 
 
 class _ThreadBell:
@@ -160,6 +168,16 @@ class _Threads:
 
         threading.Thread(target=main, name="trivet", daemon=True).start()
         return lambda: None
+
+    async def gather(self, functions: Sequence[Background]) -> list[BaseException]:
+        errors: list[BaseException | None] = []
+        with ThreadPoolExecutor(len(functions), "trivet") as threads:
+            others = [threads.submit(copy_context().run, _complete, each) for each in functions[1:]]
+            try:
+                await functions[0]()
+            except Exception as error:
+                errors.append(error)
+        return [error for error in (*errors, *(other.exception() for other in others)) if error is not None]
 
     async def finish(self, function: Background) -> None:
         await function()
@@ -272,6 +290,10 @@ class _Tasks:
         if ended:
             task.add_done_callback(lambda _: ended())
         return task.cancel
+
+    async def gather(self, functions: Sequence[Background]) -> list[BaseException]:
+        results = await asyncio.gather(*[function() for function in functions], return_exceptions=True)
+        return [result for result in results if isinstance(result, BaseException)]
 
     async def finish(self, function: Background) -> None:
         await asyncio.shield(self._start(function))

@@ -25,16 +25,30 @@ _CONFLICT = object()
 _WRITE = re.compile(r"then\[(\d+)\]")
 
 
-def name_subject(error: TrivetError, writes: Sequence[Any]) -> None:
-    """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
+def failed_write(error: TrivetError, writes: Sequence[object]) -> Fields:
+    """Returns the write of a commit that an error refers to, or an empty one."""
     failed = _WRITE.match(error.problem.get("operation") or "")
     write = writes[int(failed[1])] if failed and int(failed[1]) < len(writes) else None
-    if failed and isinstance(write, dict) and write.keys() & {"key", "key64", "queue"}:
+    return write if isinstance(write, dict) else {}
+
+
+def name_subject(error: TrivetError, write: Fields) -> None:
+    """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
+    if write.keys() & {"key", "key64", "queue"}:
         kind, name = ("queue", str(write["queue"])) if "queue" in write else ("key", key_of(write))
         detail = error.problem.get("detail") or error.problem.get("title") or ""
-        if detail.startswith(failed[0]):
-            detail = detail[failed.end() + 1 :].lstrip()
+        if (position := error.problem.get("operation")) and detail.startswith(position):
+            detail = detail[len(position) + 1 :].lstrip()
         error.problem["detail"] = f"{kind} {json.dumps(name)}: {detail}"
+        if kind == "key":
+            error.problem.setdefault("key", name)
+
+
+def _report_existing_key(error: TrivetError, write: Fields) -> None:
+    """Gives a failed insert a code of its own, because `precondition_failed` tells the caller to retry."""
+    if error.code == "precondition_failed" and write.get("if_none_match"):
+        error.code = "key_exists"
+        error.problem |= {"code": error.code, "detail": "the key already exists"}
 
 
 @dataclass
@@ -104,7 +118,7 @@ class Transaction:
                 raise
             return _CONFLICT
         then = state.operations()
-        turn.writes = bool(then)
+        turn.writes = any(not isinstance(op, dict) or op.get("op") != "require" for op in then)
         if record:
             value, result = record.encode(result, state.encoder)
             if record.key:
@@ -114,8 +128,12 @@ class Transaction:
             return result if await self._consistent(state) else _CONFLICT
         txn = {"if": [comparison for _, comparison in state.reads()], "then": then}
         refuse_outside_writes(self.api, then)  # this transaction may be part of another one's function
+        only_reads = not (turn.writes or self.guard or (record and record.key))
         try:
-            committed = await (self.commit(txn) if self.commit else self._send(state, txn, headers=self.guard))
+            if self.commit:
+                committed = await self.commit(txn)
+            else:
+                committed = await self._send(state, txn, headers=self.guard, repeatable=only_reads)
         except TrivetError as error:
             # A duplicate may have committed since the read, so the failure of this attempt is not yet the request's.
             if (
@@ -125,8 +143,9 @@ class Transaction:
                 and (stored := (await state.fetch([record.key]))[0])
             ):
                 return record.replay(stored)
+            _report_existing_key(error, write := failed_write(error, then))
             if not state.api.secret_keys:
-                name_subject(error, then)
+                name_subject(error, write)
             raise
         state.revision = committed["revision"]
         return result if committed["succeeded"] else _CONFLICT

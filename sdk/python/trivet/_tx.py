@@ -1,18 +1,20 @@
 """The `tx` that the function of a transaction gets."""
 
 import functools
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Concatenate
 
 from ._arguments import patch_fields
-from ._calls import Calls, Reader
+from ._calls import Calls
 from ._conditions import OMITTED
 from ._json import decoder
 from ._pages import Pages, of_index, of_prefix
+from ._query import Reader
 from ._runtime import P, T, blocking, like
 from ._tx_state import TxState
 from ._values import Duration, Item, Page, in_seconds, key_of
+from ._where import Condition
 from ._writes import add_operation, cancel_operation, enqueue_fields, key_field, put_fields
 
 _decode_exactly = decoder(decimals=True)
@@ -96,18 +98,43 @@ class BaseTx:
         keep_ttl: bool = False,
         evictable: bool = False,
     ) -> None:
-        """Replaces an earlier `put` or `delete` of the key. The numbers that `get` has read keep their digits."""
+        """The numbers that `get` has read keep their digits."""
         fields = put_fields(ttl, ttl_pauses, expires_at, keep_ttl, evictable)
         self._state.write({"op": "put", **key_field(key), "value64": self._state.encode(value), **fields}, key)
 
     @_guarded
+    def insert(
+        self,
+        key: str,
+        value: object,
+        *,
+        ttl: Duration | None = None,
+        ttl_pauses: bool = False,
+        expires_at: datetime | None = None,
+        evictable: bool = False,
+    ) -> None:
+        """Like `put`, but the transaction fails with `key_exists` if the key exists at its commit.
+
+        It reads nothing, and causes no conflict.
+        """
+        fields = put_fields(ttl, ttl_pauses, expires_at, evictable=evictable) | {"if_none_match": True}
+        self._state.write({"op": "put", **key_field(key), "value64": self._state.encode(value), **fields}, key)
+
+    @_guarded
+    def require(self, key: str) -> None:
+        """Makes the transaction fail with `key_not_found` unless the key exists at its commit.
+
+        It reads nothing, and does not conflict with writes to the key.
+        """
+        self._state.write({"op": "require", **key_field(key)}, key)
+
+    @_guarded
     def delete(self, key: str) -> None:
-        """Replaces an earlier `put` or `delete` of the key."""
         self._state.write({"op": "delete", **key_field(key)}, key)
 
     @_guarded
     def patch(self, key: str, patch: Mapping[str, object]) -> None:
-        """It must be the only write of its key."""
+        """If the key does not exist, the transaction fails with `key_not_found`."""
         copy = _decode_exactly(
             self._state.encoder.encode(patch_fields(patch))
         )  # the function may change it before the commit
@@ -124,7 +151,7 @@ class BaseTx:
         ttl: Duration | None = None,
         field: str = OMITTED,
     ) -> None:
-        """It must be the only write of its key. If the sum is out of bounds, the transaction fails with `out_of_bounds`."""
+        """If the sum is out of bounds, the transaction fails with `out_of_bounds`."""
         self._state.write(add_operation(key, delta, min, max, ttl, field), key)
 
     @_guarded
@@ -147,9 +174,10 @@ class BaseTx:
         self._state.write(cancel_operation(queue, id, unique))
 
     async def _get(self, key: str) -> Item | None:
-        """Sees an earlier `put`, whose item has 0 as its version and revisions, or `delete`.
+        """Sees the earlier writes of the key, after which its item has 0 as its version and revisions.
 
-        It is refused after any other write of the key.
+        After a `patch` or an `add`, it reads the key, unless the transaction has set its value. It raises the error of
+        such a write that would fail. It is refused after a write of the key in `ops`.
         """
         return (await self._get_many([key]))[0]
 
@@ -166,10 +194,16 @@ class BaseTx:
             return await Calls.query_page(_CheckedReader(self._state, index, query), index, **query)
 
     def _list(
-        self, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None
+        self,
+        prefix: str,
+        where: Sequence[Condition],
+        after: str | None,
+        reverse: bool,
+        limit: int | None,
+        timeout: Duration | None,
     ) -> Pages:
         reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit}, listing=True)
-        return of_prefix(reader, prefix, after, reverse, limit, None, timeout).within(self._state.guarded)
+        return of_prefix(reader, prefix, where, after, reverse, limit, None, timeout).within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
         with self._state.guarded():
@@ -186,6 +220,7 @@ class Tx(BaseTx):
     the transaction does not commit, even if its function catches the error.
 
     A list or a query does not see the transaction's writes, so it is refused after a write to a key that it covers.
+    It is also refused if its `where` has a condition that no index narrows.
     """
 
     get = blocking(BaseTx._get)
@@ -197,12 +232,13 @@ class Tx(BaseTx):
         self,
         prefix: str,
         *,
+        where: Sequence[Condition] = OMITTED,
         after: str | None = None,
         reverse: bool = False,
         limit: int | None = None,
         timeout: Duration | None = None,
     ) -> Iterator[Item]:
-        return iter(self._list(prefix, after, reverse, limit, timeout))
+        return iter(self._list(prefix, where, after, reverse, limit, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
         return iter(self._query(index, after, limit, query))
@@ -231,12 +267,13 @@ class AsyncTx(BaseTx):
         self,
         prefix: str,
         *,
+        where: Sequence[Condition] = OMITTED,
         after: str | None = None,
         reverse: bool = False,
         limit: int | None = None,
         timeout: Duration | None = None,
     ) -> AsyncIterator[Item]:
-        return self._iterate(self._list(prefix, after, reverse, limit, timeout))
+        return self._iterate(self._list(prefix, where, after, reverse, limit, timeout))
 
     def query(
         self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any

@@ -1,9 +1,8 @@
 """The reads and the buffered writes of one attempt of a transaction."""
 
-import json
 from asyncio import CancelledError
-from base64 import b64decode, b64encode
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from base64 import b64encode
+from collections.abc import Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from inspect import CORO_CREATED, getcoroutinestate
 from time import monotonic
@@ -15,11 +14,11 @@ from ._json import Encoder
 from ._key_ranges import KeyRange, covered_by, overlap, range_of, text_of, written_by
 from ._read_turn import ReadTurn
 from ._tx_limit import TxLimit
+from ._tx_replay import replay, sets_value
 from ._values import BINARY, Item, escape, item_of, operations
 from ._writes import Fields, key_field
 
 MAX_OPERATIONS = 512  # the limit on a transaction's comparisons, and on its operations
-_REPLACING = ("put", "delete")
 _TTL_FIELDS = ("ttl", "ttl_pauses", "expires_at", "keep_lease")
 
 
@@ -29,13 +28,22 @@ def _refusal(code: str, detail: str) -> TrivetError:
 
 def _check_size(count: int) -> None:
     if count > MAX_OPERATIONS:
-        detail = f"a transaction may read at most {MAX_OPERATIONS} keys or pages, and write as many keys"
+        detail = f"a transaction may read at most {MAX_OPERATIONS} keys or pages, and make as many writes"
         raise _refusal("too_large", detail)
 
 
 def _check_key(key: str) -> None:
     if not key_field(key)["key64"]:
         raise _refusal("bad_key", "the key is empty")
+
+
+def _is_unconditional(op: Fields) -> bool:
+    return sets_value(op) and "if_none_match" not in op
+
+
+def _equalities(query: Mapping[str, Any]) -> object:
+    """Returns what tells apart the queries of an index that cannot conflict, such as those for different rooms."""
+    return query.get("equal") or [each[2] for each in query.get("where", ()) if each[1] in ("==", "contains")]
 
 
 def _copy(value: Any) -> Any:
@@ -55,7 +63,7 @@ class TxState:
         self._listed: list[KeyRange] = []  # the ranges that the function has listed
         self._writes: list[Fields] = []
         self._preceding: list[list[object]] = []  # for each of `_writes`, the `ops` as they were when it was made
-        self._written: dict[str, int] = {}  # the index in `_writes` of each key's operation
+        self._steps: dict[str, list[int]] = {}  # the indexes in `_writes` of each key's writes and requires
         self.ops: list[Mapping[str, object]] = []  # those of `tx.ops`, which the function may change until it returns
         self.over = False
         self.settled = False  # the attempt has ended too
@@ -141,46 +149,39 @@ class TxState:
                 await self.api.runtime.wait(self._idle, self.limit.left())
 
     async def get_many(self, keys: Sequence[str]) -> list[Item | None]:
-        """Returns the items of keys, as the earlier puts and deletes have left them."""
-        own = [self._own_write(key) for key in keys]
-        self.seen.update(key for key, op in zip(keys, own, strict=True) if not op)
-        unread = [key for key, op in zip(keys, own, strict=True) if not op and key not in self.stored]
-        for key in unread:
+        """Returns the items of keys, as the earlier steps have left them."""
+        own = [self._readable_steps(key) for key in keys]
+        needed = [key for key, steps in zip(keys, own, strict=True) if not any(map(sets_value, steps))]
+        self.seen.update(needed)
+        for key in (unread := [key for key in needed if key not in self.stored]):
             await self._turn.before(key, key)
         await self.load(unread)
-        found = [self._after(op) if op else self.stored[key] for key, op in zip(keys, own, strict=True)]
+        found = [
+            replay(steps, self.stored.get(key), self.encoder, self.api.decimals) if steps else self.stored[key]
+            for key, steps in zip(keys, own, strict=True)
+        ]
         # The function may change a value in place, and then read its key again.
         return [item_of(_copy(raw), raw.get("remaining_ms")) if raw else None for raw in found]
 
-    def _own_write(self, key: str) -> Fields | None:
+    def _readable_steps(self, key: str) -> list[Fields]:
         _check_key(key)
-        op = self.buffered(key)
-        if self._in_ops(key) or (op and op["op"] not in _REPLACING):
-            detail = f"cannot read {key!r}: the result of its earlier write is not known until the commit"
+        if self.in_ops(key):
+            detail = f"cannot read {key!r}: the result of its earlier write in tx.ops is not known until the commit"
             raise _refusal("bad_request", detail)
-        return op
+        return [self._writes[i] for i in self._steps.get(key, ())]
 
     def buffered(self, key: str) -> Fields | None:
-        """Returns the operation that a call of the `tx` has buffered for a key."""
-        return self._writes[self._written[key]] if key in self._written else None
+        """Returns the last write that a call of the `tx` has buffered for a key."""
+        steps = (self._writes[i] for i in reversed(self._steps.get(key, ())))
+        return next((step for step in steps if step["op"] != "require"), None)
 
-    def _after(self, op: Fields) -> Fields | None:
-        """Returns what a get finds after a put or a delete, except that the version and the revisions are 0."""
-        if op["op"] == "delete":
-            return None
-        raw, value = {"key64": op["key64"], "version": 0, "create_revision": 0, "mod_revision": 0}, op["value64"]
-        try:
-            json.loads(b64decode(value).decode(), parse_int=str, parse_constant=int)  # refuses NaN and UTF-16
-            return raw | {"json": self.encoder.decode(b64decode(value), self.api.decimals)}
-        except (ValueError, RecursionError):
-            return raw | {"value64": value}
-
-    def _in_ops(self, key: str) -> bool:
-        return any(overlap(range_of(key), written) for written in written_by(self.ops))
+    def in_ops(self, key: str, also: Container[str] = ("touch",)) -> bool:
+        """Reports whether one of the `ops` may write the key. The kinds of operations in `also` count as writes."""
+        return any(overlap(range_of(key), written) for written in written_by(self.ops, also))
 
     def writes(self, key: str) -> bool:
         """Reports whether an operation may write the key."""
-        return key in self._written or self._in_ops(key)
+        return bool(self.buffered(key)) or self.in_ops(key)
 
     def writes_to(self, name: str) -> bool:
         """Reports whether an operation may write to what a read has covered."""
@@ -232,7 +233,7 @@ class TxState:
         Its results do not reflect the writes of this transaction, so it is refused if it covers one that was made before
         it began.
         """
-        earlier, name = list(written_by([*self._writes, *self.ops])), f"\0{subject}\0{query.get('equal')}"
+        earlier, name = list(written_by([*self._writes, *self.ops])), f"\0{subject}\0{_equalities(query)}"
         await self._turn.before(name, str({**query, "timeout": None}))
 
         def add(check: str) -> None:
@@ -254,26 +255,29 @@ class TxState:
         return b64encode(value if isinstance(value, BINARY) else self.encoder.encode(value)).decode()
 
     def write(self, op: Fields, key: str | None = None) -> None:
-        """Buffers an operation, which writes the key if there is one.
+        """Buffers an operation, which is a step of the key if there is one."""
+        if key is not None:
+            _check_key(key)
+            if key in self._steps and self._replace(self._steps[key][-1], op, key):
+                return
+        _check_size(len(self._writes) + 1)
+        if key is not None:
+            self._steps.setdefault(key, []).append(len(self._writes))
+        self._writes.append(op)
+        self._preceding.append([*self.ops])
 
-        A put or delete replaces an earlier put or delete of its key. Any other write must be the only one to its key.
+    def _replace(self, at: int, op: Fields, key: str) -> bool:
+        """Lets a put or delete take the place of the preceding one, because a member below level 14 would refuse both.
+
+        It reports whether it has done so. It must not move ahead of one of the `ops` that uses the key.
         """
-        if key is None or key not in self._written:
-            _check_size(len(self._writes) + 1)
-            if key is not None:
-                _check_key(key)
-                self._written[key] = len(self._writes)
-            self._writes.append(op)
-            self._preceding.append([*self.ops])
-            return
-        earlier = self._writes[self._written[key]]
-        if earlier["op"] not in _REPLACING or op["op"] not in _REPLACING:
-            raise _refusal(
-                "duplicate_key", f"cannot combine {earlier['op']} and {op['op']} of {key!r} in one transaction"
-            )
+        earlier = self._writes[at]
+        if not (_is_unconditional(earlier) and _is_unconditional(op)) or self.in_ops(key, also=("require",)):
+            return False
         if earlier["op"] == "put" and op.pop("keep_lease", None):  # the TTL to keep is that of the earlier put
             op |= {name: earlier[name] for name in _TTL_FIELDS if name in earlier}
-        self._writes[self._written[key]] = op
+        self._writes[at] = op
+        return True
 
     def operations(self) -> list[object]:
         """Returns the writes and the `ops` in the order in which the function has made them."""
@@ -288,7 +292,7 @@ class TxState:
 
     def replaced(self) -> list[tuple[str, int]]:
         """Returns the keys that were both read and written, with the revisions that were read."""
-        return [(key, raw["mod_revision"] if raw else 0) for key, raw in self.stored.items() if key in self._written]
+        return [(key, raw["mod_revision"] if raw else 0) for key, raw in self.stored.items() if self.buffered(key)]
 
     def reads(self) -> list[tuple[str, Fields]]:
         """Returns a comparison for each read, with its key or the name of its query or listing."""

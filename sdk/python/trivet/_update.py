@@ -113,7 +113,7 @@ class Update:
                     continue
                 if not put and old and value64 == state.encode(value_of(old)):
                     continue
-                if own:
+                if own or state.in_ops(key, also=()):
                     raise TypeError(
                         f"the function of an update has written {key!r} through its tx, and also returned a new value "
                         "for it: return None for that key"

@@ -89,6 +89,15 @@ def key_of(raw: dict[str, Any]) -> str:
     return b64decode(raw["key64"]).decode(errors="surrogateescape") if "key64" in raw else str(raw["key"])
 
 
+def last_examined(page: dict[str, Any]) -> str | None:
+    """Returns the key after which a listing continues, or None at its end. In a batch, a page has `more` instead of `next`."""
+    if not (page.get("next") or page.get("more")):
+        return None
+    if "last64" in page:
+        return key_of({"key64": page["last64"]})
+    return page.get("last") or key_of(page["items"][-1])
+
+
 def value_of(raw: dict[str, Any]) -> Any:
     if "json" in raw:
         return raw["json"]
