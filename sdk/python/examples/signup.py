@@ -20,14 +20,17 @@ def sign_up(name: str):
     """Stores the user and enqueues a welcome mail, both or neither. A caller may repeat the request."""
     key = f"users/{name}"
 
-    def create(tx: Tx) -> int:
-        if tx.get(key):
-            return 200
-        tx.put(key, {"email": request.form["email"], "mails": 0})
+    def create(tx: Tx) -> None:
+        tx.insert(key, {"email": request.form["email"], "mails": 0})
         tx.enqueue("welcome", {"user": key, "to": request.form["email"]})
-        return 201
 
-    return {}, trivet.transaction(create)
+    try:
+        trivet.transaction(create)
+    except TrivetError as error:
+        if error.code != "key_exists":
+            raise
+        return {}, 200
+    return {}, 201
 
 
 @app.get("/users/<name>")

@@ -6,6 +6,7 @@ import unittest
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from decimal import Decimal
 from functools import partial
 from unittest import mock
 
@@ -45,6 +46,22 @@ class TransactionTest(unittest.TestCase):
 
         key = self.keys[0]
         self.assertEqual((self.client.transaction(body), self.values()), ({"n": 1}, [{"n": 1}, None, None]))
+
+    def test_a_replayed_value_has_the_clients_number_type_and_keeps_its_digits(self):
+        def body(tx):
+            tx.patch(a, {"new": Decimal("2.50")})
+            tx.add(a, 1, field="/n")
+            tx.get(a).value["nested"]["n"] = 1
+            tx.put(b, value := tx.get(a).value)
+            return value["new"]
+
+        a, b, _ = self.keys
+        for decimals, number in (False, float), (True, Decimal):
+            self.client.put(a, b'{"old":0.10000000000000000001,"nested":{},"n":9007199254740993}')
+            with Client(timeout=60, decimals=decimals) as client:
+                self.assertIs(type(client.transaction(body)), number)
+            expected = b'{"old":0.10000000000000000001,"nested":{},"n":9007199254740994,"new":2.50}'
+            self.assertEqual([self.client.get_bytes(key) for key in (a, b)], [expected] * 2)
 
     def test_a_transaction_does_not_race_the_holder_of_a_turn_who_has_made_the_same_read(self):
         async def race(key, read):

@@ -75,10 +75,14 @@ class Bulk:
                 while self._pending or self._more:
                     await self._round()
         except TrivetError as error:
-            detail, changed = error.problem.get("detail") or error.problem.get("title"), sum(self._counts)
-            error.problem["detail"] = f"{detail} ({changed} documents were changed before this error)"
-            raise
+            raise self._with_progress(error) from error.__cause__
         return sum(self._counts)
+
+    def _with_progress(self, error: TrivetError) -> TrivetError:
+        """The outcome stays `not_applied` only if the call has changed nothing."""
+        detail, changed = error.problem.get("detail") or error.problem.get("title"), sum(self._counts)
+        progress = {"detail": f"{detail}; documents changed so far: {changed}", "changed": changed}
+        return TrivetError(error.problem | progress | {"outcome": "unknown" if changed else error.outcome})
 
     async def _round(self) -> None:
         """Commits some groups, and meanwhile lists the keys for the next round."""

@@ -17,6 +17,7 @@ from ._outside_writes import RUNNING, refuse_outside_writes
 from ._read_turn import ReadTurn, is_key
 from ._turns import Turn
 from ._tx_limit import TxLimit
+from ._tx_replay import KEY_EXISTS
 from ._tx_state import TxState
 from ._values import Duration, key_of
 from ._writes import Fields, key_field
@@ -47,8 +48,8 @@ def name_subject(error: TrivetError, write: Fields) -> None:
 def _report_existing_key(error: TrivetError, write: Fields) -> None:
     """Gives a failed insert a code of its own, because `precondition_failed` tells the caller to retry."""
     if error.code == "precondition_failed" and write.get("if_none_match"):
-        error.code = "key_exists"
-        error.problem |= {"code": error.code, "detail": "the key already exists"}
+        error.code = KEY_EXISTS["code"]
+        error.problem |= KEY_EXISTS
 
 
 @dataclass

@@ -3,7 +3,7 @@
 import json
 import re
 from base64 import b64decode, b64encode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._errors import TrivetError
@@ -11,10 +11,11 @@ from ._json import Encoder
 from ._values import BINARY, key_of, value_of
 from ._writes import Fields
 
+KEY_EXISTS = {"code": "key_exists", "detail": "the key already exists"}
 _MISSING: Any = object()
 _INT64 = range(-(2**63), 2**63)
 _POINTER = re.compile(r"(?:/(?:[^/~]|~[01])*)+")
-_STATUSES = {"bad_request": 400, "key_not_found": 404}  # the other failures have 409
+_STATUSES = {"bad_request": 400, "key_not_found": 404, "key_exists": 412}  # the other failures have 409
 
 
 def sets_value(step: Fields) -> bool:
@@ -22,19 +23,21 @@ def sets_value(step: Fields) -> bool:
     return step["op"] in ("put", "delete")
 
 
-def replay(steps: Sequence[Fields], stored: Fields | None, encoder: Encoder, decimals: bool) -> Fields | None:
+def replay(
+    steps: Sequence[Fields], read: Mapping[str, Fields | None], encoder: Encoder, decimals: bool
+) -> Fields | None:
     """Returns the item of a key after its steps, with 0 as its version and revisions if one of them has written it.
 
-    `stored` is the item before the steps. If a step sets the value, it is ignored, and only the commit checks the steps
-    up to that one. The numbers that no step changes keep their text in `encoder`.
+    `read` has the items that the transaction has read. If it lacks the key, the replay starts at the first step that
+    sets the value. The numbers that no step changes keep their text in `encoder`.
     """
-    start = max((i for i, step in enumerate(steps) if sets_value(step)), default=0)
+    stored = read.get(key := key_of(steps[0]))
+    start = 0 if key in read else next(i for i, step in enumerate(steps) if sets_value(step))
     value = value_of(stored) if stored else _MISSING
     for step in steps[start:]:
         try:
             value = _apply(step, value, encoder, decimals)
         except TrivetError as error:
-            key = key_of(step)
             error.problem |= {"key": key, "detail": f"key {json.dumps(key)}: {error.problem['detail']}"}
             raise
     if value is _MISSING:
@@ -54,6 +57,8 @@ def _apply(step: Fields, value: Any, encoder: Encoder, decimals: bool) -> Any:
     match step["op"]:
         case "delete":
             return _MISSING
+        case "put" if "if_none_match" in step and value is not _MISSING:
+            raise _failure(**KEY_EXISTS)
         case "put":
             return _parse(b64decode(step["value64"]), encoder, decimals)
         case "add":

@@ -157,7 +157,7 @@ class TxState:
             await self._turn.before(key, key)
         await self.load(unread)
         found = [
-            replay(steps, self.stored.get(key), self.encoder, self.api.decimals) if steps else self.stored[key]
+            replay(steps, self.stored, self.encoder, self.api.decimals) if steps else self.stored[key]
             for key, steps in zip(keys, own, strict=True)
         ]
         # The function may change a value in place, and then read its key again.

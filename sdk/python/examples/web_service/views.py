@@ -1,6 +1,5 @@
 """It shows storage only: a real service checks passwords, permissions and CSRF tokens."""
 
-import itertools
 import random
 import time
 from collections.abc import Callable
@@ -92,21 +91,15 @@ trivet.create_index(
 
 @route("orders/<customer>")
 def orders(request: HttpRequest, customer: str) -> HttpResponse:
-    page = trivet.query_page("orders", equal=[customer], reverse=True, limit=20, after=request.GET.get("after") or None)
+    after = request.GET.get("after") or None
+    page = trivet.query_page("orders", where=[("/customer", "==", customer)], reverse=True, limit=20, after=after)
     return JsonResponse({"items": [item.value for item in page.items], "next": page.next})
 
 
 # need: migration
 @route("migrate")
 def migrate(request: HttpRequest) -> HttpResponse:
-    def backfill(tx: Tx) -> None:
-        for order in tx.get_many(keys):
-            if order and not order.value.get("currency"):
-                tx.patch(order.key, {"currency": "EUR"})
-
-    items = trivet.list("orders/")
-    while keys := [item.key for item in itertools.islice(items, 100)]:
-        trivet.transaction(backfill)
+    trivet.patch_all("orders/", {"currency": "EUR"}, where=[("/currency", "is_null")])
     return HttpResponse()
 
 
