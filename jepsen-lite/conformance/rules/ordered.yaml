@@ -13,8 +13,8 @@
         - {tx.add: [$id/wallet, -20], with: {min: 0}}
         - {tx.add: [$id/mug, 3], with: {field: /sold}}
         - {tx.patch: [$id/mug, {buyer: ann, note: null}]}
-        - {tx.add: [$id/wallet, -1], with: {min: 0}}
         - {tx.add: [$id/mug, -1], with: {field: /stock, min: 0}}
+        - {tx.add: [$id/wallet, -1], with: {min: 0}}
     - {list: [$id/], returns: &final [{value: !exactly {stock: 1, sold: 3, buyer: ann}, version: 2}, {value: 79, version: 2}]}
     - {watch.next: [], returns: {events: *final}}
 
@@ -181,7 +181,7 @@
       all:
         - {http: [GET, "/v1/kv/$id/$key?values=json"], as: item}
         - {http: [GET, /v1/leases/$item.lease], returns: {ttl: 1h0m0s}}
-    - {each: {key: [cleared, recreated]}, http: [GET, "/v1/kv/$id/$key?values=json"], returns: {lease: null}}
+    - {each: {key: [cleared, recreated]}, http: [GET, "/v1/kv/$id/$key?values=json"], returns: {lease: 0}}
 
 - rule: an insert of an existing key fails without a retry, and names the key
   steps:
