@@ -31,7 +31,7 @@ func TestBatchReturnsOneResultPerOperation(t *testing.T) {
 		{"op":"add","key":"text","delta":4},
 		{"op":"put","key":"","value":""},
 		{"op":"txn","if":[{"key":"n","target":"value","op":"==","value":"4"}],"then":[{"op":"put","key":"t","value":"5"}]},
-		{"op":"txn","then":[{"op":"put","key":"t","value":"5"},{"op":"add","key":"t","delta":1}]}
+		{"op":"txn","then":[{"op":"put","key":"t","value":"5"},{"op":"delete","prefix":"t"}]}
 	]}`)
 	require.Equal(t, 200, r.status, r.body)
 	var got struct {

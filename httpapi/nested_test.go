@@ -80,7 +80,7 @@ func TestNestedTxnsCompareAgainstTheStateBeforeTheOuterTxn(t *testing.T) {
 	p := d.do("POST", "/v1/txn", `{"then":[`+put("e")+`,{"op":"txn","then":[{"op":"put","key":"f","value":"","lease":7}]}]}`).requireProblem(t, trivetpb.Code_LEASE_NOT_FOUND)
 	require.Contains(t, p.Detail, "then[1]: then[0]: ")
 	require.Equal(t, 404, d.do("GET", "/v1/kv/e", "").status)
-	d.do("POST", "/v1/txn", `{"then":[`+put("e")+`,{"op":"txn","else":[`+put("e")+`]}]}`).requireProblem(t, trivetpb.Code_DUPLICATE_KEY)
+	d.do("POST", "/v1/txn", `{"then":[`+put("e")+`,{"op":"txn","else":[{"op":"delete","prefix":"e"}]}]}`).requireProblem(t, trivetpb.Code_DUPLICATE_KEY)
 
 	// A read-only txn is not proposed, however deeply it is nested.
 	before := node.data.Stats().Index

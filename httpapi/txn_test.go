@@ -47,6 +47,15 @@ func TestTxnRequestScenarios(t *testing.T) {
 			post(`{"then":[{"op":"put","key":"","value":"1"}]}`, 400, "bad_key"),
 			{method: "GET", path: "/v1/kv/a", status: 404},
 		},
+		"writes to one key apply in order": {
+			post(`{"then":[{"op":"put","key":"w","value":"100","if_none_match":true},{"op":"add","key":"w","delta":-20,"min":0},{"op":"require","key":"w"},{"op":"add","key":"w","delta":-1}]}`, 200,
+				`{"revision":2,"succeeded":true,"results":[{"status":201,"version":1,"created":true},{"status":200,"value":80},{"status":200},{"status":200,"value":79}]}`),
+			post(`{"then":[{"op":"add","key":"w","delta":-80,"min":0},{"op":"add","key":"w","delta":50}]}`, 409, "out_of_bounds"),
+			post(`{"then":[{"op":"put","key":"w","value":"","if_none_match":true}]}`, 412, "precondition_failed"),
+			post(`{"then":[{"op":"delete","key":"w"},{"op":"require","key":"w"}]}`, 404, "key_not_found"),
+			post(`{"then":[{"op":"require","key":"none"}]}`, 404, "key_not_found"),
+			post(`{"then":[{"op":"require","key":"w"}]}`, 200, `{"revision":2,"succeeded":true,"results":[{"status":200}]}`),
+		},
 		"an empty txn": {
 			post(`{}`, 200, `{"revision":1,"succeeded":true,"results":[]}`),
 			post(` {"if" : [ ] , "then":[],"else":[]} `, 200, `{"revision":1,"succeeded":true,"results":[]}`),

@@ -45,6 +45,8 @@ type Limits struct {
 	// MaxTxnOps limits a transaction's comparisons, the operations in each branch, and the total of
 	// both in its nested transactions.
 	MaxTxnOps int
+	// WriteOnce refuses a transaction that writes a key more than once, as etcd does.
+	WriteOnce bool
 }
 
 var hardLimits = Limits{MaxValueBytes: HardMaxValueBytes, MaxTxnOps: HardMaxTxnOps}
@@ -71,8 +73,10 @@ func (l Limits) bounds() bounds {
 
 // boundsAt returns the hard limits at a level.
 func boundsAt(level uint64) bounds {
+	limits := hardLimits
+	limits.WriteOnce = level < levels.Steps
 	return bounds{
-		Limits: hardLimits, shortestTTL: ledger.ShortestKeyTTL(level), longestTTL: ledger.LongestTTL(level),
+		Limits: limits, shortestTTL: ledger.ShortestKeyTTL(level), longestTTL: ledger.LongestTTL(level),
 		etcd: level >= levels.Etcd, data: level >= levels.Data, objectPatches: level >= levels.Documents, replicated: true,
 	}
 }
@@ -147,6 +151,8 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 		return checkKeyOrRange(op.Delete.Key, op.Delete.Range)
 	case *trivetpb.Op_Get:
 		return checkKey(op.Get.Key)
+	case *trivetpb.Op_Require:
+		return checkKey(op.Require.Key)
 	case *trivetpb.Op_Range:
 		if op.Range.Range == nil {
 			return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "a range op needs a range")
@@ -257,8 +263,12 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 				return inBranch(p, succeeded, i, op)
 			}
 		}
-		if i := validate.DuplicateWrite(ops); i >= 0 {
-			return inBranch(trivetpb.Problemf(trivetpb.Code_DUPLICATE_KEY, "another op of the branch writes or deletes this key too"), succeeded, i, ops[i])
+		repeatable, detail := mayRepeat, "a branch cannot both write a key and delete a range that covers it, or write a key of a queue or a pool twice"
+		if l.WriteOnce {
+			repeatable, detail = nil, "another op of the branch writes or deletes this key too"
+		}
+		if i := validate.DuplicateWrite(ops, repeatable); i >= 0 {
+			return inBranch(trivetpb.Problemf(trivetpb.Code_DUPLICATE_KEY, "%s", detail), succeeded, i, ops[i])
 		}
 	}
 	return nil

@@ -77,7 +77,9 @@ func TestCheckValidatesOperations(t *testing.T) {
 			Else: []*trivetpb.Op{putOp("a", ""), deleteOp("a")}}}}, code: trivetpb.Code_DUPLICATE_KEY, detail: "else[0]: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := Check(c.op, c.limits)
+			limits := c.limits
+			limits.WriteOnce = true // like the store below, which is at level 0
+			p := Check(c.op, limits)
 			require.Equal(t, c.code, p.GetCode(), "%v", p)
 			require.True(t, strings.HasPrefix(p.GetDetail(), c.detail), "%q", p.GetDetail())
 			if c.code == trivetpb.Code_TOO_LARGE {

@@ -64,7 +64,12 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 
 // LevelOf returns the level required to propose a valid command, which is at least MinLevel, and the name of the
 // feature that requires it.
-func LevelOf(*trivetpb.Command) (level uint64, what string) { return MinLevel, "writes" }
+func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if what := stepsIn(c.GetOp()); what != "" {
+		return levels.Steps, what
+	}
+	return MinLevel, "writes"
+}
 
 // level12In returns what in the operation needs level 12; "" if nothing does.
 func level12In(op *trivetpb.Op) string {

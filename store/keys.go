@@ -16,6 +16,9 @@ type keyRoom struct {
 	// tombstones holds the keys whose newest version is a tombstone, for counting by rank.
 	tombstones btrees.KeySet
 
+	// stepped holds the keys that the current transaction writes more than once.
+	stepped steppedKeys
+
 	history         history
 	compactRevision uint64
 	// sweptTo is the compact revision at the start of the current entry. Keys deleted up to it may be gone from

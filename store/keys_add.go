@@ -19,7 +19,7 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	if p := a.writable(key, c); p != nil {
 		return p
 	}
-	old := c.Newest()
+	old := a.keys.stepped.head(key, c)
 	var n int64
 	if old.Live() {
 		var ok bool
@@ -38,7 +38,7 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	if op.TtlMs != 0 && (!old.Live() || id == 0 && a.Settings.Level >= levels.RealTime) {
 		id = a.grantKeyTTL(key, lease{ttlMS: op.TtlMs})
 	}
-	a.write(key, c, strconv.AppendInt(nil, sum, 10), id)
+	a.writeStep(key, c, strconv.AppendInt(nil, sum, 10), id, old.Evictable())
 	out := a.memory.adds.next(a.left)
 	out.add.Value = sum
 	out.oneof.Add = &out.add

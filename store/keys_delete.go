@@ -13,31 +13,32 @@ func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivet
 	if op.Range != nil {
 		return a.deleteRange(op, out)
 	}
-	c := a.keys.table.Find(cast.String(op.Key))
-	old := c.Newest()
+	key := cast.String(op.Key)
+	c := a.keys.table.Find(key)
+	old := a.keys.stepped.head(key, c)
 	if p := checkPrecondition(op.Precondition, old); p != nil {
 		return p
 	}
 	if !old.Live() {
 		return nil
 	}
-	return a.deleteOne(op, out, c, old)
+	return a.deleteOne(op, out, retainedKey(key, c), c, old)
 }
 
-func (a *applier) deleteOne(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult, c *keyindex.Chain, old *keyindex.Version) *trivetpb.Problem {
-	if p := a.writable(c.Key(), c); p != nil {
+func (a *applier) deleteOne(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult, key string, c *keyindex.Chain, old *keyindex.Version) *trivetpb.Problem {
+	if p := a.writable(key, c); p != nil {
 		return p
 	}
-	a.erase(c, old)
+	a.eraseStep(key, c, old)
 	out.Deleted++
 	if !op.Prev {
 		return nil
 	}
-	if p := a.budget.item(c.Key(), old); p != nil {
+	if p := a.budget.item(key, old); p != nil {
 		return p
 	}
 	item := &trivetpb.Item{}
-	old.Fill(item, c.Key())
+	old.Fill(item, key)
 	out.Prev = append(out.Prev, item)
 	return nil
 }
@@ -71,7 +72,7 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult)
 			if p := a.limitArrayEntries(h.chain); p != nil {
 				return p
 			}
-			if p := a.deleteOne(op, out, h.chain, h.v); p != nil {
+			if p := a.deleteOne(op, out, h.chain.Key(), h.chain, h.v); p != nil {
 				return p
 			}
 		}

@@ -38,7 +38,7 @@ func LimitPatches(op *trivetpb.Op, l Limits) {
 func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := cast.String(op.Key)
 	c := a.keys.table.Find(key)
-	old := c.Newest()
+	old := a.keys.stepped.head(key, c)
 	if p := cmp.Or(a.writable(key, c), checkPrecondition(op.Precondition, old)); p != nil {
 		return p
 	}
@@ -63,7 +63,7 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 		return tooLarge(limit, "the patched document would have %d bytes; the maximum is %d", len(value))
 	}
 	a.indexes.beginPatch(op, &merge)
-	patched.Version = a.write(key, c, owned(value), old.Lease()).Number()
+	patched.Version = a.writeStep(key, c, owned(value), old.Lease(), old.Evictable()).Number()
 	a.indexes.endPatch()
 	result.Result = &trivetpb.Result_Patch{Patch: patched}
 	return nil

@@ -1,8 +1,11 @@
 package store
 
 import (
+	"strings"
+
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
+	"trivet/store/internal/keyindex"
 )
 
 // put writes a key. Unless the operation keeps the lease, it replaces that with the named lease, a new per-key
@@ -13,8 +16,9 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	if p := a.writable(key, c); p != nil {
 		return p
 	}
+	old := a.keys.stepped.head(key, c)
 	if op.Precondition != nil {
-		if p := checkPrecondition(op.Precondition, c.Newest()); p != nil {
+		if p := checkPrecondition(op.Precondition, old); p != nil {
 			return p
 		}
 	}
@@ -26,7 +30,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 		}
 	}
 	value := op.Value
-	switch old := c.Newest(); {
+	switch {
 	case (op.KeepValue || op.KeepLease) && !old.Live():
 		return trivetpb.Problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist, so there is nothing to keep")
 	case op.KeepValue:
@@ -35,21 +39,28 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 		value = owned(value)
 	}
 	if op.KeepLease {
-		lease = c.Newest().Lease()
+		lease = old.Lease()
 	}
-	v := a.writeMarked(key, c, value, lease, op.Evictable)
+	v := a.writeStep(key, c, value, lease, op.Evictable)
 	out := a.memory.puts.next(a.left)
 	out.put.Version = v.Number()
 	out.put.Created = out.put.Version == 1
-	if op.Prev && v.Prev().Live() {
-		key := c.Key() // op.Key must not be retained
-		if p := a.budget.item(key, v.Prev()); p != nil {
+	if op.Prev && old.Live() {
+		if p := a.budget.item(key, old); p != nil {
 			return p
 		}
 		out.put.Prev = &trivetpb.Item{}
-		v.Prev().Fill(out.put.Prev, key)
+		old.Fill(out.put.Prev, retainedKey(key, c))
 	}
 	out.oneof.Put = &out.put
 	result.Result = &out.oneof
 	return nil
+}
+
+// retainedKey returns a key that a result may keep, unlike that of an operation. c is the key's chain, or nil.
+func retainedKey(key string, c *keyindex.Chain) string {
+	if c != nil {
+		return c.Key()
+	}
+	return strings.Clone(key)
 }

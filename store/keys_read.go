@@ -55,6 +55,11 @@ func (r *reading) at(c *keyindex.Chain) *keyindex.Version {
 }
 
 func (r *reading) get(key string) *keyindex.Version {
+	if r.writer != nil {
+		if k := r.writer.keys.stepped.find(key); k != nil && k.pending {
+			return k.live()
+		}
+	}
 	if r.table != nil {
 		return r.at(r.table.Find(key))
 	}
@@ -190,6 +195,11 @@ func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 		// Copy the key, because in a View the caller owns the operation.
 		v.Fill(out.Item, string(op.Get.Key))
 		return r.budget.item(key, v)
+	case *trivetpb.Op_Require:
+		if r.get(cast.String(op.Require.Key)) == nil {
+			return trivetpb.Problemf(trivetpb.Code_KEY_NOT_FOUND, "the required key does not exist")
+		}
+		return nil
 	case *trivetpb.Op_Range:
 		if key, ok := onlyKey(op.Range); ok && r.tracker.tracking() {
 			r.tracker.note(key, r.get(key), r.lastReads)

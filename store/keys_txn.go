@@ -23,7 +23,11 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 	if a.Settings.Level >= levels.Cancel {
 		a.queues.beginTxn(op, path)
 	}
+	if a.Settings.Level >= levels.Steps {
+		a.keys.stepped.plan(op, path)
+	}
 	p := a.branch(op, &path, result)
+	a.endSteps()
 	a.queues.endTxn()
 	return p
 }
@@ -38,6 +42,8 @@ func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 		if inner := o.GetTxn(); inner != nil {
 			p = a.branch(inner, path, results[i])
 			results[i].Revision = a.seen()
+		} else if len(a.keys.stepped) > 0 {
+			p = a.step(o, results[i])
 		} else {
 			p = a.op(o, results[i])
 		}

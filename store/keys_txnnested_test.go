@@ -33,17 +33,17 @@ func TestNestedTxnLimits(t *testing.T) {
 	require.EqualValues(t, 4, p.Limit)
 }
 
-// Only one branch of a nested txn runs, so both may write the same key. No other operation may.
+// Only one branch of a nested txn runs, so both may write the same key. With WriteOnce, no other operation may.
 func TestNestedTxnsRejectDuplicateWrites(t *testing.T) {
 	either := txnOp(putOp("k", "then"))
 	either.GetTxn().Else = []*trivetpb.Op{putOp("k", "else")}
-	require.Nil(t, Check(txnOp(either, putOp("l", "")), Limits{}))
+	require.Nil(t, Check(txnOp(either, putOp("l", "")), Limits{WriteOnce: true}))
 	for name, other := range map[string]*trivetpb.Op{
 		"a put": putOp("k", ""), "an add": addOp("k", 1), "a delete": deleteOp("k"), "a range": deleteRangeOp("j", "l"),
 		"a txn": txnOp(putOp("k", "")), "a txn that deletes": txnsIn(3, deleteRangeOp("", "")),
 	} {
 		for _, txn := range []*trivetpb.Op{txnOp(either, other), txnOp(other, either), txnOp(putOp("a", ""), other, txnsIn(2, either))} {
-			require.Equal(t, trivetpb.Code_DUPLICATE_KEY, Check(txn, Limits{}).GetCode(), name)
+			require.Equal(t, trivetpb.Code_DUPLICATE_KEY, Check(txn, Limits{WriteOnce: true}).GetCode(), name)
 		}
 	}
 }

@@ -210,11 +210,11 @@ func (v *View) DoInSteps(op *trivetpb.Op, proceed func() bool) *trivetpb.Result 
 	return result
 }
 
-// ReadOnly reports whether the operation is a get, a range, or a txn with only read-only operations in both
-// branches.
+// ReadOnly reports whether the operation is a get, a range, a require, or a txn with only read-only operations in
+// both branches.
 func ReadOnly(op *trivetpb.Op) bool {
 	switch op := op.GetOp().(type) {
-	case *trivetpb.Op_Get, *trivetpb.Op_Range:
+	case *trivetpb.Op_Get, *trivetpb.Op_Range, *trivetpb.Op_Require:
 		return true
 	case *trivetpb.Op_Txn:
 		return !slices.ContainsFunc(op.Txn.GetThen(), changes) && !slices.ContainsFunc(op.Txn.GetElse(), changes)

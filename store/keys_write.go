@@ -12,9 +12,10 @@ import (
 // Every change of a key goes through write, erase or undo, which maintain all that is derived from keys:
 // totals, quotas, leases, queues, indexes and the order of eviction. write and erase also charge the work.
 //
-// A key changes at most once in a revision. Operations check that with writable. The end of a lease cannot be
-// rejected, so it only deletes keys. Any resulting writes are left to settleJobs, which also checks for an
-// earlier change, or to pools.Writer.Reconcile, which starts a new revision.
+// A key changes at most once in a revision. Operations check that with writable, and keys_steps.go combines the
+// repeated writes of a transaction. The end of a lease cannot be rejected, so it only deletes keys. Any resulting
+// writes are left to settleJobs, which also checks for an earlier change, or to pools.Writer.Reconcile, which starts a
+// new revision.
 
 // writable rejects a write to a key that a pool reserves, or that the command has already written or deleted.
 // Check finds most duplicate writes in advance, but not those of touches or job operations. c is the key's
@@ -54,9 +55,8 @@ func (a *applier) writeMarked(key string, c *keyindex.Chain, value []byte, lease
 	a.meter(keyWork)
 	old := c.Newest()
 	mod := a.revision + 1
-	n := keyindex.Numbers{Create: mod, Number: 1, Lease: lease, Evictable: evictable}
+	n := a.nextNumbers(old, lease, evictable)
 	if old.Live() {
-		n.Create, n.Number = old.Create(), old.Number()+1
 		a.totals.bytes -= itemBytes(key, old)
 		a.totals.padding -= paddingOf(key, old)
 		a.totals.sum -= hashOf(key, old)
@@ -85,6 +85,14 @@ func (a *applier) writeMarked(key string, c *keyindex.Chain, value []byte, lease
 	a.reindex(c, v)
 	a.jobKeyChanged(c, int(cast.Bit(!old.Live())))
 	return v
+}
+
+// nextNumbers returns the metadata of the version that follows old.
+func (a *applier) nextNumbers(old *keyindex.Version, lease uint64, evictable bool) keyindex.Numbers {
+	if old.Live() {
+		return keyindex.Numbers{Create: old.Create(), Number: old.Number() + 1, Lease: lease, Evictable: evictable}
+	}
+	return keyindex.Numbers{Create: a.revision + 1, Number: 1, Lease: lease, Evictable: evictable}
 }
 
 // erase writes a tombstone over old, the live head of the chain.

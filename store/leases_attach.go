@@ -38,21 +38,23 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 		}
 		return a.grantKeyTTL(key, l), nil
 	case op.Lease != 0:
-		l, p := a.findLease(op.Lease)
-		if p != nil {
+		if _, p := a.findLease(op.Lease); p != nil {
 			return 0, p
 		}
-		if l.run.keys.Len() < MaxLeaseKeys {
-			return op.Lease, nil
-		}
-		if l.run.keys.Has(key) {
-			return op.Lease, nil
-		}
-		p = trivetpb.Problemf(trivetpb.Code_TOO_LARGE, "lease %d has %d keys, and may have no more", op.Lease, l.run.keys.Len())
-		p.Limit = MaxLeaseKeys
-		return 0, p
+		return op.Lease, a.leases.roomForKey(op.Lease, key)
 	}
 	return 0, nil
+}
+
+// roomForKey refuses to attach a key to a full lease. id may be 0.
+func (room *leaseRoom) roomForKey(id uint64, key string) *trivetpb.Problem {
+	l, ok := room.byID.Get(id)
+	if !ok || l.run.keys.Len() < MaxLeaseKeys || l.run.keys.Has(key) {
+		return nil
+	}
+	p := trivetpb.Problemf(trivetpb.Code_TOO_LARGE, "lease %d has %d keys, and may have no more", id, l.run.keys.Len())
+	p.Limit = MaxLeaseKeys
+	return p
 }
 
 // grantTTL creates the lease that implements a TTL that only pauses. The lease also ends when its last key is
@@ -137,6 +139,9 @@ func (a *applier) endOrphans() {
 	}
 	a.leases.orphans = a.leases.orphans[:0]
 }
+
+// orphanGranted makes endOrphans also drop the leases that the command has created, but attached no key to.
+func (room *leaseRoom) orphanGranted() { room.orphans = append(room.orphans, room.granted...) }
 
 // ungrant removes the leases that an undone command created, and forgets its renewals. undo must already have
 // detached their keys.

@@ -198,6 +198,8 @@ func yieldNamed(op *trivetpb.Op, skip skipping, yield func([]byte, *trivetpb.Key
 		return yield(op.Delete.GetKey(), op.Delete.GetRange())
 	case *trivetpb.Op_Get:
 		return yield(op.Get.GetKey(), nil)
+	case *trivetpb.Op_Require:
+		return yield(op.Require.GetKey(), nil)
 	case *trivetpb.Op_Range:
 		return yield(nil, op.Range.GetRange())
 	case *trivetpb.Op_Add:

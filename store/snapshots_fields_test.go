@@ -36,6 +36,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"frozenTree":       "a copy of tree",
 			"frozenTombstones": "a copy of tombstones",
 			"retired":          "of Views, no state",
+			"stepped":          "empty between commands",
 			"pins":             "open Views, no state",
 		}},
 		{reflect.TypeFor[leaseRoom](), "byID locks waiters", map[string]string{

@@ -110,7 +110,7 @@ func TestInvalidAddPatchCompareAndQueueOperationsAreRejected(t *testing.T) {
 		"cannot receive":      txnOp(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})),
 		"maximum is 100":      receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 101}),
 	} {
-		p := Check(op, Limits{})
+		p := Check(op, Limits{WriteOnce: true})
 		require.Regexp(t, detail, p.GetDetail())
 		refused(t, dataStore(t), 0, p.Code, opCommand(op))
 	}

@@ -80,6 +80,8 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Get:
 		return t.One(Keys, op.Get.GetKey(), Read)
+	case *trivetpb.Op_Require:
+		return t.One(Keys, op.Require.GetKey(), Read)
 	case *trivetpb.Op_Range:
 		return t.Range(op.Range.GetRange(), Read)
 	case *trivetpb.Op_Put:

@@ -32,7 +32,7 @@ var codes = map[Code]CodeInfo{
 	Code_OK:                     {"ok", http.StatusOK, "OK", false},
 	Code_BAD_REQUEST:            {"bad_request", http.StatusBadRequest, "The request is malformed", false},
 	Code_BAD_KEY:                {"bad_key", http.StatusBadRequest, "The key is empty or too long", false},
-	Code_DUPLICATE_KEY:          {"duplicate_key", http.StatusBadRequest, "A transaction writes a key twice", false},
+	Code_DUPLICATE_KEY:          {"duplicate_key", http.StatusBadRequest, "A transaction has writes of one key that cannot be combined", false},
 	Code_FUTURE_REVISION:        {"future_revision", http.StatusBadRequest, "The revision does not exist yet", false},
 	Code_UNAUTHENTICATED:        {"unauthenticated", http.StatusUnauthorized, "No valid token was given", false},
 	Code_PERMISSION_DENIED:      {"permission_denied", http.StatusForbidden, "This is not allowed", false},

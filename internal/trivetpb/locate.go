@@ -30,6 +30,8 @@ func (x *Op) Key() []byte {
 		return op.Delete.GetKey()
 	case *Op_Get:
 		return op.Get.GetKey()
+	case *Op_Require:
+		return op.Require.GetKey()
 	case *Op_Add:
 		return op.Add.GetKey()
 	case *Op_Touch:

@@ -81,7 +81,7 @@ func ProtoBatch(d *trivetpb.Decoder, data []byte) (*trivetpb.BatchRequest, *triv
 			return nil, Invalid("ops[%d]: %s", i, p.Detail)
 		}
 		switch op.Op.Op.(type) {
-		case *trivetpb.Op_Get, *trivetpb.Op_Range:
+		case *trivetpb.Op_Get, *trivetpb.Op_Range, *trivetpb.Op_Require:
 			if len(op.Guards) > 0 || op.Seq != 0 {
 				return nil, Invalid("ops[%d]: guards and seq apply only to writes", i)
 			}

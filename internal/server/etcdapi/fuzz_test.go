@@ -41,7 +41,7 @@ func FuzzTxn(f *testing.F) {
 			return
 		}
 		op := txnOp(r)
-		if store.Check(op, store.Limits{MaxTxnOps: store.HardMaxTxnOps}) != nil {
+		if store.Check(op, store.Limits{MaxTxnOps: store.HardMaxTxnOps, WriteOnce: true}) != nil {
 			return
 		}
 		s := store.New()

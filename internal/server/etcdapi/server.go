@@ -191,7 +191,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		incomparable: new(incomparable),
 		node:         node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
 		// checkTxn enforces etcd's limit on operations. The translated request may have more.
-		limits: store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
+		limits: store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps, WriteOnce: true},
 		member: idOf(node.ID()),
 		named:  callBudgets{fair.NewBudget("etcd_calls", int64(cfg.MaxCalls)), fair.NewBudget("etcd_request_bytes", int64(cfg.MaxHeldBytes))},
 		anonymous: callBudgets{

@@ -159,6 +159,9 @@ const (
 	// Backlog keeps overdue keys from filling a quota, delaying a check that does not cover them, and pushing the
 	// history out.
 	Backlog = 14
+
+	// Steps lets a transaction write a key repeatedly (store/keys_steps.go), and adds the operation require.
+	Steps = 14
 )
 
 // Unsupported rejects a feature of a higher level than the state's. The gate keeps such commands out

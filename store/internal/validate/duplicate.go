@@ -8,8 +8,8 @@ import (
 	"trivet/store/internal/cast"
 )
 
-// A revision holds one version per key, so a command may write a key only once. The check is static, and so
-// assumes that either branch of a nested txn may run.
+// A revision holds one version per key, so a command may write a key only once, unless the store can combine the
+// writes. The check is static, and so assumes that either branch of a nested txn may run.
 
 // written is a key that the i-th operation of a branch puts, patches or adds to. A nested txn writes the keys
 // of both its branches.
@@ -20,8 +20,9 @@ type written struct {
 
 // DuplicateWrite returns the index of an operation that writes a key that another operation of the branch also
 // writes or deletes, or -1. Deletes may overlap, because a key that one has deleted no longer exists for the
-// next. Conflicts within a nested txn must have been checked already.
-func DuplicateWrite(ops []*trivetpb.Op) int {
+// next. Conflicts within a nested txn must have been checked already. A key that repeatable accepts conflicts only
+// with the deletion of a range; a nil repeatable accepts none.
+func DuplicateWrite(ops []*trivetpb.Op, repeatable func(key string) bool) int {
 	if len(ops) < 2 || fewDistinctPuts(ops) {
 		return -1
 	}
@@ -47,8 +48,11 @@ func DuplicateWrite(ops []*trivetpb.Op) int {
 		}
 		return a.i - b.i // so that the later operation is reported
 	})
+	if repeatable == nil {
+		repeatable = func(string) bool { return false }
+	}
 	for n := 1; n < len(writes); n++ {
-		if writes[n].key == writes[n-1].key && writes[n].i != writes[n-1].i {
+		if writes[n].key == writes[n-1].key && writes[n].i != writes[n-1].i && !repeatable(writes[n].key) {
 			return writes[n].i
 		}
 	}
@@ -67,7 +71,7 @@ func DuplicateWrite(ops []*trivetpb.Op) int {
 		}
 	}
 	for i, op := range ops {
-		if n := found.by(op, i); n >= 0 {
+		if n := found.by(op, i, repeatable); n >= 0 {
 			return n
 		}
 	}
@@ -122,7 +126,7 @@ type deleteConflicts struct {
 }
 
 // by returns the index of an operation that writes a key that op, the i-th operation, deletes; or -1.
-func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
+func (f *deleteConflicts) by(op *trivetpb.Op, i int, repeatable func(string) bool) int {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Delete:
 		start, end := cast.String(op.Delete.Key), ""
@@ -141,7 +145,7 @@ func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 		if n == len(f.writes) {
 			return -1
 		}
-		deleted := f.writes[n].key == start
+		deleted := f.writes[n].key == start && !repeatable(start)
 		if op.Delete.Range != nil {
 			deleted = end == "" || f.writes[n].key < end
 		}
@@ -151,7 +155,7 @@ func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 	case *trivetpb.Op_Txn:
 		for _, ops := range [...][]*trivetpb.Op{op.Txn.Then, op.Txn.Else} {
 			for _, op := range ops {
-				if n := f.by(op, i); n >= 0 {
+				if n := f.by(op, i, repeatable); n >= 0 {
 					return n
 				}
 			}

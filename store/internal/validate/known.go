@@ -204,6 +204,8 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 		of = op.Add
 	case *trivetpb.Op_Touch:
 		return knownPlain(op.Touch)
+	case *trivetpb.Op_Require:
+		return knownPlain(op.Require)
 	case *trivetpb.Op_Patch:
 		for _, inc := range op.Patch.GetAdd() {
 			if err := knownPlain(inc); err != nil {
