@@ -27,7 +27,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	defer v.Close()
-	if p := c.reserveResults(pageMemory(q)); p != nil {
+	if p := c.reserveResults(pageMemory(q.Limit)); p != nil {
 		return p
 	}
 	return runQuery(c, v, c.pathVariable("{index}"), q, func(page encode.IndexPage) {
@@ -40,8 +40,8 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 }
 
 // pageMemory returns the memory for the list of a page's items, whose keys and values are the store's.
-func pageMemory(q request.IndexQuery) int64 {
-	return int64(cmp.Or(q.Limit, request.DefaultLimit)) * int64(unsafe.Sizeof(store.Item{}))
+func pageMemory(limit int) int64 {
+	return int64(cmp.Or(limit, request.DefaultLimit)) * int64(unsafe.Sizeof(store.Item{}))
 }
 
 // runQuery reads a page from v, or from a later view if v has overdue documents, and passes it to write.
@@ -59,14 +59,18 @@ func runQuery(c *call, v *store.View, index string, q request.IndexQuery, write 
 			return p
 		}
 	}
+	conditional := q.Where != nil
+	if conditional {
+		q.Proceed = c.proceed
+	}
 	page, p := v.Query(index, q.IndexQuery)
+	if conditional {
+		c.noteExamined(page.Examined)
+	}
 	if p != nil {
 		return p
 	}
-	if q.CountOnly {
-		page.Items, page.Next = nil, nil
-	}
-	write(encode.IndexPage{IndexPage: page, Revision: v.Revision(), Counted: q.Count})
+	write(encode.IndexPage{IndexPage: page, Revision: v.Revision(), Counted: q.Count, Conditional: conditional})
 	return nil
 }
 
@@ -106,6 +110,7 @@ func (b *batchRun) addQuery(place int) {
 		b.results[place] = &trivetpb.Result{Problem: p}
 		return
 	}
+	q.InBatch = true
 	b.queries = append(b.queries, batchQuery{place, q})
 }
 
@@ -127,7 +132,7 @@ func (b *batchRun) writeQuery(c *call, doc *document, place int) bool {
 	}
 	c.step()
 	p := runQuery(c, b.view, b.ops[place].Query.Index, q, func(page encode.IndexPage) {
-		b.readBytes += doc.QueryResult(page)
+		b.readBytes += max(doc.QueryResult(page), page.FilteredBytes)
 		b.checkedKeys += page.Check.GetUnchanged().GetCount()
 	})
 	if p.GetCode() == trivetpb.Code_TOO_LARGE { // the check has visited that many keys before it failed

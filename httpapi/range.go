@@ -34,10 +34,12 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.set("Vary", "Accept")
-	switch mediaType {
-	case media.NDJSON:
-		streamRange(c, v, &rq)
-	case media.Protobuf:
+	switch {
+	case stream:
+		return streamRange(c, v, &rq)
+	case rq.Filter != nil:
+		return filterRange(c, v, &rq, mediaType)
+	case mediaType == media.Protobuf:
 		doc := c.newDocument(media.Protobuf)
 		doc.ProtoPage(v, &rq)
 		doc.end()

@@ -42,6 +42,9 @@ func (c *call) logSlow(t trace.SpanContext) {
 		work.queues.add(c.pathVariable("{queue}"))
 	}
 	attrs = work.queues.appendTo(work.indexes.appendTo(work.kinds.appendTo(attrs, "ops"), "index"), "queue")
+	if work.examined > 0 {
+		attrs = append(attrs, "examined", work.examined)
+	}
 	if t.IsValid() {
 		attrs = append(attrs, "trace", t.TraceID().String())
 	}
@@ -66,7 +69,13 @@ func (c *call) summarizeIfSlow(ops ...*trivetpb.BatchOp) {
 }
 
 // workSummary counts the operations of a request by their kind, their index and their queue.
-type workSummary struct{ kinds, indexes, queues nameCounts }
+type workSummary struct {
+	kinds, indexes, queues nameCounts
+	// examined counts the documents that were read for queries and listings with conditions.
+	examined uint64
+}
+
+func (c *call) noteExamined(documents uint64) { c.asLong().work.examined += documents }
 
 // addOp counts an operation, which may be nil. A transaction counts with its checks and both of its branches.
 func (w *workSummary) addOp(op *trivetpb.Op) {

@@ -22,23 +22,43 @@ import (
 //	{"type":"error","problem":{…}}
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
-func streamRange(c *call, v *store.View, rq *request.Range) {
+func streamRange(c *call, v *store.View, rq *request.Range) *trivetpb.Problem {
 	opened, openedMS := time.Now(), c.srv.gate.LatestMS()
+	total, p := countLines(c, v, rq)
+	if p != nil {
+		return p
+	}
 	c.header()
-	c.setNumber("Trivet-Items", rq.Lines(v))
+	c.setNumber("Trivet-Items", total)
 	c.set("Content-Type", media.NDJSON)
 	c.writeHead(http.StatusOK)
 	if c.r.Method == http.MethodHead {
-		return
+		return nil
 	}
 	end := opened.Add(c.srv.cfg.StreamTimeout)
 	flusher, _ := c.w.(http.Flusher)
 	doc := c.newDocument(media.NDJSON)
 	defer doc.end()
-	lines := 0
+	endsEarly := func() bool {
+		p := c.srv.streamEnds(end)
+		if p != nil {
+			doc.Buf.B = encode.AppendErrorLine(doc.Buf.B, p)
+		}
+		return p != nil
+	}
+	if rq.Filter != nil { // a stream with few matches writes too rarely to notice that it must end
+		rq.Filter.Proceed = func() bool {
+			c.step()
+			return c.r.Context().Err() == nil && !endsEarly()
+		}
+	}
+	lines := uint64(0)
 	rq.Walk(v, func(it store.Item, prefix []byte) bool {
-		if rq.Limit > 0 && lines == rq.Limit {
+		if lines == total {
 			return false
+		}
+		if rq.Filter != nil && !rq.Filter.Matches(it.Key, it.Value) {
+			return !rq.Filter.Abandoned()
 		}
 		lines++
 		if prefix == nil {
@@ -61,12 +81,19 @@ func streamRange(c *call, v *store.View, rq *request.Range) {
 			flusher.Flush()
 			c.startMeter()
 		}
-		if p := c.srv.streamEnds(end); p != nil {
-			doc.Buf.B = encode.AppendErrorLine(doc.Buf.B, p)
-			return false
-		}
-		return doc.err == nil
+		return !endsEarly() && doc.err == nil
 	})
+	return nil
+}
+
+// countLines returns the number of lines in a stream. With conditions, that takes a scan, which the request's timeout
+// bounds.
+func countLines(c *call, v *store.View, rq *request.Range) (uint64, *trivetpb.Problem) {
+	if rq.Filter == nil {
+		return rq.Lines(v), nil
+	}
+	lines := countMatches(c, v, rq, uint64(rq.Limit))
+	return lines, rq.Filter.Problem()
 }
 
 // streamEnds returns the reason why a stream must end early, nil if there is none.

@@ -68,6 +68,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if what := stepsIn(c.GetOp()); what != "" {
 		return levels.Steps, what
 	}
+	if what := conditionsIn(c.GetOp()); what != "" {
+		return levels.Conditions, what
+	}
 	return MinLevel, "writes"
 }
 

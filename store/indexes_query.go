@@ -6,24 +6,25 @@ import (
 	"encoding/binary"
 	"runtime"
 	"slices"
-	"strings"
 
-	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/btrees"
 	"trivet/store/internal/cast"
+	"trivet/store/internal/conditions"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 )
 
 // Limits of a query with In, which merges a range for each value.
 const (
-	MaxInValues = 1000
+	MaxInValues = conditions.MaxInValues
 	maxInOffset = 10_000
 )
 
 // IndexQuery selects a page of an index. Values are JSON scalars.
 type IndexQuery struct {
+	// Where, unless nil, has conditions that must all hold. It replaces the positional options, from Equal to Times.
+	Where []*trivetpb.Condition
 	// Equal holds the required values of the leading fields. If the index has a field with Each, Equal must
 	// have a value for it.
 	Equal [][]byte
@@ -35,7 +36,9 @@ type IndexQuery struct {
 	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
 	StartAfter, EndAt []byte
 	// Prefix, unless nil, is a string with which the bounded field must start. The field must be of type text.
-	Prefix  []byte
+	Prefix []byte
+	// Times lists the positions of fields that must have the type time.
+	Times   []int
 	Reverse bool
 	// Limit is the maximum number of items; 0 means DefaultRangeItems.
 	Limit int
@@ -45,18 +48,29 @@ type IndexQuery struct {
 	After []byte
 	// NoCount omits the page's Count. Counting takes linear time just after a large delete.
 	NoCount bool
+	// CountOnly omits the page's Items and Next.
+	CountOnly bool
 	// Check requests the page's Check.
 	Check bool
+	// InBatch refuses to count with a filter, whose work has no bound.
+	InBatch bool
+	// Proceed is the Filter.Proceed of the query's filter.
+	Proceed func() bool
 }
 
 // IndexPage is a page of documents in index order, with ties in key order. It holds at most
-// 4 MiB of keys and values, or one item.
+// 4 MiB of keys and values, or one item. With a filter, it ends once 4 MiB have been examined, so it can be empty and
+// still have a Next.
 type IndexPage struct {
 	Items []Item
 	// Next is nil on the last page.
 	Next []byte
 	// Count is the number of all matches, regardless of After, Offset and Limit.
 	Count uint64
+	// Examined is the number of documents that were read, even if the query then timed out.
+	Examined uint64
+	// FilteredBytes is the work of a page's filter, which counts toward its 4 MiB.
+	FilteredBytes int
 	// Check holds while the part of the index that the page covers is unchanged: from After to the last item, or to
 	// the end if there is no Next. If there is one, more matches must still follow. With Count, it covers all matches.
 	Check *trivetpb.Compare
@@ -68,17 +82,43 @@ const maxPageBytes = 4 << 20
 // be modified.
 func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Problem) {
 	defer runtime.KeepAlive(v) // its key tree keeps the entries' chains alive
-	x, m, p := v.match(name, q)
+	x, m, p := v.match(name, &q)
 	if p != nil {
 		return page, p
 	}
-	if !q.NoCount {
-		page.Count = m.exactCount(x, q)
+	var last indextree.Entry
+	switch {
+	case q.CountOnly:
+	case m.filter == nil:
+		last = v.readPage(&m, &q, &page)
+	default:
+		last = v.filterPage(&m, &q, &page)
 	}
+	if last.Chain != nil {
+		page.Next = append(append(binary.AppendUvarint(x.positionTag(m.merged), uint64(len(last.Values))), last.Values...), last.Chain.Key()...)
+	}
+	switch {
+	case q.NoCount:
+	case m.filter == nil:
+		page.Count = m.exactCount(x)
+	default:
+		page.Count, page.Examined = v.countFiltered(x, m.queryPlan)
+	}
+	if m.filter != nil {
+		return page, m.filter.Problem()
+	}
+	if q.Check {
+		page.Check, p = v.comparison(PrefixRange(x.spec.Prefix), x, x.covered(&q, m.queryPlan, last))
+	}
+	return page, p
+}
+
+// readPage sets the items of a query without a filter. It returns the last entry of the page, or the zero Entry if no
+// other follows.
+func (v *View) readPage(m *matches, q *IndexQuery, page *IndexPage) (last indextree.Entry) {
 	m.skip(q.Offset)
 	limit, size := cmp.Or(q.Limit, DefaultRangeItems), 0
 	page.Items = slices.Grow(page.Items, min(limit, int(m.count)))
-	var last indextree.Entry
 	for ; len(m.spans) > 0 && len(page.Items) < limit; m.skip(1) {
 		if done := len(page.Items); done%keyindex.WarmKeys == 0 && len(m.spans) == 1 {
 			m.spans[0].warm(limit-done, m.step)
@@ -90,30 +130,67 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 		}
 		page.Items, last = append(page.Items, itemOf(e.Chain.Key(), found)), e
 	}
-	if len(m.spans) > 0 {
-		page.Next = append(append(binary.AppendUvarint(x.positionTag(q), uint64(len(last.Values))), last.Values...), last.Chain.Key()...)
-	} else {
-		last = indextree.Entry{}
+	if page.Examined = uint64(len(page.Items)); len(m.spans) == 0 {
+		return indextree.Entry{}
 	}
-	if q.Check {
-		page.Check, p = v.comparison(PrefixRange(x.spec.Prefix), x, x.covered(q, last))
+	return last
+}
+
+// filterPage is readPage for a query with a filter. The last entry is the last one that was examined.
+func (v *View) filterPage(m *matches, q *IndexQuery, page *IndexPage) (last indextree.Entry) {
+	limit, filter := cmp.Or(q.Limit, DefaultRangeItems), m.filter
+	for ; len(m.spans) > 0 && len(page.Items) < limit && !filter.PageIsFull() && !filter.abandoned; m.skip(1) {
+		if filter.examined%keyindex.WarmKeys == 0 && len(m.spans) == 1 {
+			m.spans[0].warm(keyindex.WarmKeys, m.step)
+		}
+		last = m.spans[0].first
+		if key, found := last.Chain.Key(), v.at(last.Chain); filter.Matches(key, found.Bytes()) {
+			page.Items = append(page.Items, itemOf(key, found))
+		}
 	}
-	return page, p
+	if page.Examined, page.FilteredBytes = filter.examined, filter.bytes; len(m.spans) == 0 {
+		return indextree.Entry{}
+	}
+	return last
+}
+
+// countFiltered returns the number of all matches of a query with a filter, and of the documents that it has examined.
+// The order does not matter, so it does not merge the spans.
+func (v *View) countFiltered(x *index, plan queryPlan) (count, examined uint64) {
+	filter := plan.filter
+	before := filter.examined
+	for _, s := range x.match(plan, indextree.Entry{}, false, nil).spans {
+		for s.left > 0 && !filter.abandoned {
+			s.warm(keyindex.WarmKeys, 1)
+			for range min(s.left, keyindex.WarmKeys) {
+				c := s.cursor.At(s.rank).Chain
+				if found := v.at(c); found != nil { // a stale entry has no version
+					count += cast.Bit(filter.Matches(c.Key(), found.Bytes()))
+				}
+				s.rank, s.left = s.rank+1, s.left-1
+			}
+		}
+	}
+	return count, filter.examined - before
 }
 
 // maxCheckedMatches limits the matches that OverdueMatches examines.
 const maxCheckedMatches = MaxRangeItems + maxInOffset
 
 // OverdueMatches is like [Store.Overdue] for the documents on which a query's page depends. If counted is set,
-// it covers all documents that the page's Count includes. It returns false if there are too many to examine.
+// it covers all documents that the page's Count includes. It returns false if there are too many to examine,
+// or if the query has a filter, whose page may depend on any number of entries.
 func (v *View) OverdueMatches(now WallTime, name string, q IndexQuery, counted bool) (keys []string, ok bool) {
 	defer runtime.KeepAlive(v)
 	if counted {
 		q.After = nil
 	}
-	_, m, p := v.match(name, q)
+	_, m, p := v.match(name, &q)
 	if p != nil {
 		return nil, true // Query fails too
+	}
+	if m.filter != nil {
+		return nil, false
 	}
 	needed := m.count
 	if !counted && q.Offset < needed {
@@ -134,7 +211,7 @@ func (v *View) OverdueMatches(now WallTime, name string, q IndexQuery, counted b
 }
 
 // match checks a query and finds its results. The caller must keep the View alive while it uses them.
-func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetpb.Problem) {
+func (v *View) match(name string, q *IndexQuery) (x *index, m matches, p *trivetpb.Problem) {
 	x, p = v.currentIndex(name)
 	if p != nil {
 		return nil, m, p
@@ -142,58 +219,34 @@ func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetp
 	if x.state != trivetpb.SnapshotIndex_READY {
 		return nil, m, trivetpb.Problemf(trivetpb.Code_INDEX_NOT_READY, "index %q: %s", name, cmp.Or(v.failureText(x), "the build is in progress; retry when it is ready"))
 	}
-	if p := x.checkQuery(q); p != nil {
+	plan, p := x.plan(q)
+	if p != nil {
+		return nil, m, v.explainInvalidQuery(x, p)
+	}
+	resume, p := x.resumeAt(q, plan.merged)
+	if p != nil {
 		return nil, m, p
 	}
 	var live *View
 	if v.hasStale(x) {
 		live = v
 	}
-	if m, p = x.match(q, live); p != nil {
-		p = v.explainInvalidQuery(x, p)
-	}
-	return x, m, p
-}
-
-func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {
-	const bad = trivetpb.Code_BAD_REQUEST
-	bounded := q.Start != nil || q.StartAfter != nil || q.End != nil || q.EndAt != nil || q.Prefix != nil
-	switch used := len(q.Equal) + int(cast.Bit(q.In != nil)+cast.Bit(bounded)); {
-	case q.Limit < 0 || q.Limit > MaxRangeItems:
-		return trivetpb.Problemf(bad, "the limit is %d; the maximum is %d", q.Limit, MaxRangeItems)
-	case used > len(x.fields):
-		return trivetpb.Problemf(bad, "the query restricts %d fields, but index %q has %d", used, x.spec.Name, len(x.fields))
-	case q.Start != nil && q.StartAfter != nil:
-		return trivetpb.Problemf(bad, `"start" cannot be combined with "start_after"`)
-	case q.End != nil && q.EndAt != nil:
-		return trivetpb.Problemf(bad, `"end" cannot be combined with "end_at"`)
-	case q.Prefix != nil && x.spec.Fields[used-1].Type != trivetpb.IndexField_TEXT:
-		return trivetpb.Problemf(bad, `"prefix" applies to field %q, which is not a text`, x.spec.Fields[used-1].Field)
-	case len(q.Equal) <= x.each:
-		return trivetpb.Problemf(bad, `index %q has an entry for each element of %q, so "equal" must give one value for that field`, x.spec.Name, x.spec.Fields[x.each].Field)
-	case q.Offset > 0 && len(q.After) > 0:
-		return trivetpb.Problemf(bad, `"offset" cannot be combined with "after": send it only for the first page`)
-	case len(q.In) > MaxInValues:
-		return trivetpb.Problemf(bad, `"in" has %d values; the maximum is %d`, len(q.In), MaxInValues)
-	case q.In != nil && q.Offset > maxInOffset:
-		return trivetpb.Problemf(bad, `the offset is %d; the maximum with "in" is %d: continue with "after" instead`, q.Offset, maxInOffset)
-	}
-	return nil
+	return x, x.match(plan, resume, q.Reverse, live), nil
 }
 
 // positionTag returns the prefix of a page's Next, which lets resumeAt reject a position from another index or
 // ordering.
-func (x *index) positionTag(q IndexQuery) []byte {
-	return binary.BigEndian.AppendUint32(nil, uint32(x.digest+cast.Bit(q.In != nil)*uint64(1+len(q.Equal))))
+func (x *index) positionTag(merged int) []byte {
+	return binary.BigEndian.AppendUint32(nil, uint32(x.digest+uint64(merged)))
 }
 
 // resumeAt decodes q.After into a pivot entry, whose rank separates the earlier pages from the remaining
 // results.
-func (x *index) resumeAt(q IndexQuery) (e indextree.Entry, _ *trivetpb.Problem) {
+func (x *index) resumeAt(q *IndexQuery, merged int) (e indextree.Entry, _ *trivetpb.Problem) {
 	if len(q.After) == 0 {
 		return e, nil
 	}
-	position, ours := bytes.CutPrefix(q.After, x.positionTag(q))
+	position, ours := bytes.CutPrefix(q.After, x.positionTag(merged))
 	size, n := binary.Uvarint(position)
 	if !ours || n <= 0 || size > uint64(min(len(position)-n, indextree.MaxValuesBytes)) {
 		return e, trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `"after" is not the "next" of a page of index %q with this query`, x.spec.Name)
@@ -205,55 +258,9 @@ func (x *index) resumeAt(q IndexQuery) (e indextree.Entry, _ *trivetpb.Problem) 
 	return indextree.Entry{Values: string(position[n:][:size]), Chain: keyindex.NewChain(key)}, nil
 }
 
-// bounds encodes a query. Its matches lie between prefix+start and prefix+end for one of the prefixes.
-func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *trivetpb.Problem) {
-	encode := func(field int, text []byte) string {
-		f := x.spec.Fields[field]
-		encoded, ok := encodeValue(f, text)
-		if !ok {
-			p = x.wrongQueryValue(f, text)
-		}
-		return encoded[:min(len(encoded), indextree.MaxValuesBytes)] // a truncated value is still longer than any entry, so it sorts the same
-	}
-	equal, next := "", len(q.Equal)
-	for i, text := range q.Equal {
-		equal += encode(i, text)
-	}
-	if q.In == nil {
-		prefixes = []string{equal}
-	} else {
-		for _, text := range q.In {
-			prefixes = append(prefixes, equal+encode(next, text))
-		}
-		slices.Sort(prefixes)
-		prefixes, next = slices.Compact(prefixes), next+1
-	}
-	bound := func(text []byte, open string) string {
-		if text == nil {
-			return open
-		}
-		if x.spec.Fields[next].Type == trivetpb.IndexField_TIME && len(text) == len(`"2006-01-02"`) {
-			text = slices.Concat(text[:len(text)-1], []byte("T00:00:00Z"), text[len(text)-1:])
-		}
-		return encode(next, text)
-	}
-	const beyond = "\xff" // no encoded value or UTF-8 character starts with this byte
-	start, end = bound(q.Start, ""), bound(q.End, beyond)
-	if q.StartAfter != nil {
-		start = bound(q.StartAfter, "") + beyond
-	}
-	if q.EndAt != nil {
-		end = bound(q.EndAt, "") + beyond
-	}
-	if q.Prefix != nil {
-		begun := strings.TrimSuffix(encode(next, q.Prefix), jsondoc.TextEnd)
-		start, end = max(start, begun), min(end, begun+beyond)
-	}
-	return prefixes, start, end, p
-}
-
-// matches iterates over a query's results.
+// matches iterates over the entries in a query's ranges. The caller applies the filter.
 type matches struct {
+	queryPlan
 	// spans is sorted by first entry. None is empty.
 	spans []*entrySpan
 	step  int // -1 in reverse, otherwise 1
@@ -265,13 +272,11 @@ type matches struct {
 }
 
 // exactCount returns the number of matches that are not stale.
-func (m *matches) exactCount(x *index, q IndexQuery) (n uint64) {
+func (m *matches) exactCount(x *index) (n uint64) {
 	if m.live == nil {
 		return m.count
 	}
-	q.After, q.Reverse = nil, false
-	all, _ := x.match(q, nil)
-	for _, s := range all.spans {
+	for _, s := range x.match(m.queryPlan, indextree.Entry{}, false, nil).spans {
 		for i := range s.left {
 			n += cast.Bit(m.live.at(s.cursor.At(s.rank+i).Chain) != nil)
 		}
@@ -304,33 +309,29 @@ func (s *entrySpan) warm(n, step int) {
 	keyindex.WarmValues(chains[:n])
 }
 
-func (x *index) match(q IndexQuery, live *View) (m matches, _ *trivetpb.Problem) {
-	prefixes, start, end, p := x.bounds(q)
-	resume, invalid := x.resumeAt(q)
-	if p = cmp.Or(p, invalid); p != nil {
-		return m, p
-	}
-	m.step, m.live = 1-2*int(cast.Bit(q.Reverse)), live
-	for _, prefix := range prefixes {
-		from, to := x.entries.Rank(indextree.Entry{Values: prefix + start}), x.entries.Rank(indextree.Entry{Values: prefix + end})
+// match returns the entries of a plan that follow resume, which is the zero Entry for the first page.
+func (x *index) match(plan queryPlan, resume indextree.Entry, reverse bool, live *View) matches {
+	m := matches{queryPlan: plan, step: 1 - 2*int(cast.Bit(reverse)), live: live}
+	for _, prefix := range plan.prefixes {
+		from, to := x.entries.Rank(indextree.Entry{Values: prefix + plan.start}), x.entries.Rank(indextree.Entry{Values: prefix + plan.end})
 		m.count += uint64(max(to-from, 0))
-		if q.In == nil {
-			prefix = "" // without In, q.After already contains the values of all fields
+		if plan.merged == 0 {
+			prefix = "" // without "in", resume already contains the values of all fields
 		}
 		if resume.Chain != nil {
-			if at := x.entries.Rank(indextree.Entry{Values: prefix + resume.Values, Chain: resume.Chain}); q.Reverse {
+			if at := x.entries.Rank(indextree.Entry{Values: prefix + resume.Values, Chain: resume.Chain}); reverse {
 				to = min(to, at)
 			} else {
 				from = max(from, at)
 			}
 		}
 		s := &entrySpan{cursor: x.entries.Cursor(), rank: from, left: to - from, unordered: len(prefix)}
-		if q.Reverse {
+		if reverse {
 			s.rank = to - 1
 		}
 		m.add(s)
 	}
-	return m, nil
+	return m
 }
 
 func (m *matches) add(s *entrySpan) {

@@ -1,12 +1,13 @@
 package store
 
 import (
-	"bytes"
+	"cmp"
 	"slices"
 
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
+	"trivet/store/internal/conditions"
 )
 
 const timeOrNullFeature = "comparisons of times and is_null"
@@ -15,9 +16,7 @@ func isFieldCompare(c *trivetpb.Compare) bool {
 	return c.Target == trivetpb.Compare_FIELD || c.Target == trivetpb.Compare_TIME
 }
 
-func testsNull(c *trivetpb.Compare) bool {
-	return c.GetRelation() == trivetpb.Compare_IS_NULL || c.GetRelation() == trivetpb.Compare_IS_NOT_NULL
-}
+func testsNull(c *trivetpb.Compare) bool { return conditions.TestsNull(c.GetRelation()) }
 
 // comparesTimeOrNull reports whether the operation has a comparison that needs levels.Documents.
 func comparesTimeOrNull(op *trivetpb.Op) bool {
@@ -29,75 +28,103 @@ func comparesTimeOrNull(op *trivetpb.Op) bool {
 		slices.ContainsFunc(txn.Then, comparesTimeOrNull) || slices.ContainsFunc(txn.Else, comparesTimeOrNull)
 }
 
-// checkFieldCompare validates the field, relation and operand of a comparison on a document's field. Other
+// conditionsIn returns what in the operation needs levels.Conditions; "" if nothing does.
+func conditionsIn(op *trivetpb.Op) string {
+	if op.GetTxn() == nil {
+		return ""
+	}
+	if slices.ContainsFunc(op.GetTxn().If, usesConditions) {
+		return `comparisons with "where", "in", "prefix" or "contains"`
+	}
+	return inBranches(op, conditionsIn)
+}
+
+func usesConditions(c *trivetpb.Compare) bool {
+	return len(c.GetWhere()) > 0 || c.GetRelation() > trivetpb.Compare_IS_NOT_NULL
+}
+
+// checkFieldCompare validates the field, relation and operand, or the conditions, of a comparison on a document. Other
 // comparisons must not name a field.
 func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
 	switch {
+	case len(c.Where) > 0:
+		if c.Range != nil || c.Target != 0 || c.Relation != 0 || c.Number != 0 || len(c.Value) > 0 || c.Field != "" || c.OrMissing {
+			return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `a comparison with "where" takes one key, and nothing else`)
+		}
 	case testsNull(c) && (!isFieldCompare(c) || len(c.Value) > 0):
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `is_null and is_not_null require the target "field", and take no operand`)
+	case usesConditions(c) && !isFieldCompare(c):
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `in, prefix and contains require the target "field" or "time"`)
 	case !isFieldCompare(c) && c.Field == "":
 		return nil
 	case !isFieldCompare(c):
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `a field requires the target "field"`)
 	case c.Range != nil:
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "a field comparison takes one key, not a range")
-	case testsNull(c) || operandOf(new(jsondoc.Document), c) != nil:
-		return checkField(c.Field)
-	case c.Target == trivetpb.Compare_TIME:
-		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, `a time is compared with an RFC 3339 time such as "2026-01-02T03:04:05Z"`)
+	}
+	var m conditions.Matcher
+	return cmp.Or(addComparison(&m, c), checkField(c.Field))
+}
+
+// addComparison adds the conditions of a comparison on a document. For NOT_EQUAL it adds EQUAL, whose result the caller
+// must negate.
+func addComparison(m *conditions.Matcher, c *trivetpb.Compare) *trivetpb.Problem {
+	isTime := c.Target == trivetpb.Compare_TIME
+	relation, operands := c.Relation, [][]byte{c.Value} // unlike that of a condition, this operand may be null
+	switch {
+	case len(c.Where) > 0:
+		return addConditions(m, c.Where)
+	case usesConditions(c):
+		return addCondition(m, &trivetpb.Condition{Field: c.Field, Time: isTime, Relation: relation, Value: c.Value})
+	case testsNull(c):
+		operands = nil
+	case relation == trivetpb.Compare_NOT_EQUAL:
+		relation = trivetpb.Compare_EQUAL
+	}
+	switch _, ok := m.Add(c.Field, conditions.TypeOf(isTime), relation, operands); {
+	case ok:
+		return nil
+	case isTime:
+		return notATime()
 	}
 	return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "a field is compared with a JSON string, boolean, null, or number of at most %d digits and an exponent within ±%d",
 		jsondoc.MaxDigits, jsondoc.MaxExponent)
 }
 
-// compareField reports whether a field comparison holds. A missing key and an invalid document satisfy
+// compareField reports whether a valid comparison on a document holds. A missing key and an invalid document satisfy
 // only NOT_EQUAL. So do a missing field and a value of another type, apart from the tests for null.
 func (r *reading) compareField(c *trivetpb.Compare) bool {
-	var d jsondoc.Document
+	negated := c.Relation == trivetpb.Compare_NOT_EQUAL
 	v := r.get(cast.String(c.Key))
-	if v != nil {
-		r.budget.charge(documentWork(v.ValueLen(), 1, 1))
-	}
-	if v == nil || !r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
-		return c.Relation == trivetpb.Compare_NOT_EQUAL
+	if v == nil || !r.chargeComparison(c, v.ValueLen()) {
+		return negated
 	}
 	if r.writer == nil {
 		jsondoc.AwaitTurn(v.ValueLen())
 		defer jsondoc.EndTurn(v.ValueLen())
 	}
-	if !d.Parse(v.Bytes()) {
-		return c.Relation == trivetpb.Compare_NOT_EQUAL
-	}
-	field, _ := jsondoc.ParsePointer(c.Field)
-	value := d.Get(field)
-	if testsNull(c) {
-		return (value == nil || jsondoc.IsNull(value)) == (c.Relation == trivetpb.Compare_IS_NULL)
-	}
-	found, operand := sortable(c.Target, value), operandOf(&d, c)
-	if found == nil || c.Target == trivetpb.Compare_FIELD && found[0] != operand[0] { // a scalar starts with its type
-		return c.Relation == trivetpb.Compare_NOT_EQUAL
-	}
-	return holds(c.Relation, bytes.Compare(found, operand))
+	var m conditions.Matcher
+	addComparison(&m, c)
+	return m.Matches(v.Bytes()) != negated
 }
 
-// operandOf returns the sortable form of a comparison's operand, or nil if it is invalid. It overwrites d.
-func operandOf(d *jsondoc.Document, c *trivetpb.Compare) []byte {
-	if !d.Parse(c.Value) {
-		return nil
+// chargeComparison charges for comparing a document of the given size, and reports whether the budget allows it.
+func (r *reading) chargeComparison(c *trivetpb.Compare, size int) bool {
+	parses, operandBytes := 1, 0
+	add := func(relation trivetpb.Compare_Relation, operand []byte) {
+		operandBytes += len(operand)
+		parses += int(cast.Bit(relation == trivetpb.Compare_CONTAINS)) // it scans its array again
 	}
-	return sortable(c.Target, d.Get(nil))
+	if usesConditions(c) {
+		add(c.Relation, c.Value)
+	}
+	for _, condition := range c.Where {
+		add(condition.Relation, condition.Value)
+	}
+	r.budget.charge(documentWork(size, parses, max(1, len(c.Where))) + uint64(operandBytes)*operandWork)
+	return r.budget.walk(uint64(size*parses) / parsedAsKey)
 }
 
-// sortable encodes a JSON value for bytewise comparison. It returns nil if the target cannot compare it.
-func sortable(target trivetpb.Compare_Target, value []byte) []byte {
-	encode := jsondoc.AppendScalar
-	if target == trivetpb.Compare_TIME {
-		encode = jsondoc.AppendTime
-	}
-	if value != nil {
-		if encoded, ok := encode(nil, value); ok {
-			return encoded
-		}
-	}
-	return nil
-}
+// operandWork is for each byte of a condition's operand. It assumes the worst case, an "in" with tiny values, which are
+// encoded and sorted for validation and again for the comparison. It is part of the state machine and must never change.
+const operandWork = 4

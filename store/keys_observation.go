@@ -215,15 +215,15 @@ func TooManyToCheck() *trivetpb.Problem {
 
 // covered returns the entries on which a page of a valid query depends. last is the page's last entry, as the
 // query's matches have it, or the zero Entry if the page is the last one.
-func (x *index) covered(q IndexQuery, last indextree.Entry) *trivetpb.Observation {
+func (x *index) covered(q *IndexQuery, plan queryPlan, last indextree.Entry) *trivetpb.Observation {
 	seen := new(trivetpb.Observation)
-	prefixes, startValues, endValues, _ := x.bounds(q)
-	if q.In == nil { // the positions of such a query include the values of Equal
+	prefixes, startValues, endValues := plan.prefixes, plan.start, plan.end
+	if plan.merged == 0 { // the positions of such a query include the values of the fields that it fixes
 		prefixes, startValues, endValues = []string{""}, prefixes[0]+startValues, prefixes[0]+endValues
 	}
 	start, end := entryBound{values: startValues}, entryBound{values: endValues}
 	if q.NoCount {
-		resume, _ := x.resumeAt(q)
+		resume, _ := x.resumeAt(q, plan.merged)
 		switch {
 		case resume.Chain == nil:
 		case q.Reverse:

@@ -7,6 +7,7 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/store/internal/cast"
+	"trivet/store/internal/conditions"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/levels"
 )
@@ -166,7 +167,7 @@ func (r *reading) compare(all []*trivetpb.Compare) bool {
 			}
 			continue
 		}
-		if isFieldCompare(c) {
+		if isFieldCompare(c) || len(c.Where) > 0 {
 			if !r.compareField(c) {
 				return false
 			}
@@ -213,26 +214,7 @@ func compareOne(c *trivetpb.Compare, v *keyindex.Version) bool {
 	} else {
 		order = cmp.Compare(numberOf(c.Target, v), c.Number)
 	}
-	return holds(c.Relation, order)
-}
-
-// holds reports whether the result of a three-way comparison satisfies a relation.
-func holds(relation trivetpb.Compare_Relation, order int) bool {
-	switch relation {
-	case trivetpb.Compare_EQUAL:
-		return order == 0
-	case trivetpb.Compare_NOT_EQUAL:
-		return order != 0
-	case trivetpb.Compare_LESS:
-		return order < 0
-	case trivetpb.Compare_LESS_OR_EQUAL:
-		return order <= 0
-	case trivetpb.Compare_GREATER:
-		return order > 0
-	case trivetpb.Compare_GREATER_OR_EQUAL:
-		return order >= 0
-	}
-	return false // not reached: compareField handles null tests, and knownCompare rejects the rest
+	return conditions.Satisfies(c.Relation, order)
 }
 
 func numberOf(target trivetpb.Compare_Target, v *keyindex.Version) uint64 {

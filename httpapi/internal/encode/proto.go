@@ -19,6 +19,7 @@ const (
 	eventItem, eventDeleted, eventExpired, eventPrev, eventEvicted  = 1, 2, 3, 4, 5
 
 	pageRevision, pageItems, pageCount, pageNext, pagePrefixes, pageCheck = 1, 2, 3, 4, 5, 6
+	pageExamined, pageLast                                                = 7, 8
 
 	resultRevision, resultGet, resultRange, resultPage = 1, 5, 6, 20
 	gotItem                                            = 1

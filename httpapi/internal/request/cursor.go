@@ -36,15 +36,16 @@ const maxCursorText = (1+2*binary.MaxVarintLen64+4+maxKeyBytes+1+4)*4/3 + 3
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (cur cursor) String() string {
+func (cur cursor) String() string { return base64.RawURLEncoding.EncodeToString(cur.bytes()) }
+
+func (cur cursor) bytes() []byte {
 	b := make([]byte, 0, 32+len(cur.position))
 	b = append(b, cursorFormat)
 	b = binary.AppendUvarint(b, cur.revision)
 	b = binary.AppendUvarint(b, cur.count)
 	b = binary.BigEndian.AppendUint32(b, cur.identity)
 	b = append(b, cur.position...)
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	return base64.RawURLEncoding.EncodeToString(b)
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
 // parseCursor parses a cursor that String has made, and refuses any other text.

@@ -16,7 +16,7 @@ type decoder struct {
 
 // conditionFields restrict when a write applies, or what a query of a batch returns. A null there usually comes
 // from a variable that lacks its value, and treating it as an omission would lift the restriction.
-var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged", "query"}
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged", "query", "where"}
 
 func newDecoder(document []byte) *decoder {
 	return &decoder{Data: document, NotNull: conditionFields}

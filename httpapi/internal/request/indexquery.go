@@ -28,23 +28,23 @@ const (
 	queryEndAt
 	queryPrefix
 	queryCheck
+	queryWhere
+	queryTimes
 )
 
 var indexQueryFields = []string{
 	queryEqual: "equal", queryStart: "start", queryEnd: "end", queryReverse: "reverse", queryLimit: "limit", queryAfter: "after",
 	queryIn: "in", queryOffset: "offset", queryCount: "count", queryStartAfter: "start_after", queryEndAt: "end_at", queryPrefix: "prefix",
-	queryCheck: "check",
+	queryCheck: "check", queryWhere: "where", queryTimes: "times",
 }
 
 // queryFilters refuse null, because a query without them returns every document.
-var queryFilters = []string{"equal", "in", "prefix"}
+var queryFilters = []string{"equal", "in", "prefix", "where"}
 
-// IndexQuery is a store.IndexQuery plus the options that control whether the response includes a count.
+// IndexQuery is a store.IndexQuery plus the option that adds a count to the response.
 type IndexQuery struct {
 	store.IndexQuery
 	Count bool
-	// CountOnly is set if the request has count: true and an explicit limit of 0.
-	CountOnly bool
 }
 
 // ParseIndexQuery decodes a query.
@@ -55,6 +55,10 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 			q.Equal, err = d.queryValues()
 		case queryIn:
 			q.In, err = d.queryValues()
+		case queryWhere:
+			q.Where, err = d.where()
+		case queryTimes:
+			q.Times, err = d.fieldPositions()
 		case queryOffset:
 			q.Offset, err = d.Uint(math.MaxInt64)
 		case queryCount:
@@ -86,7 +90,7 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 		if !q.Count {
 			return q, Invalid("limit: must be an integer from 1 to %d, or 0 together with count", MaxLimit)
 		}
-		q.CountOnly, q.Limit = true, 1 // a limit of 0 would select the store's default
+		q.CountOnly, q.Limit = true, 1 // a limit of 0 would reserve memory for the default
 	}
 	return q, p
 }
@@ -103,6 +107,22 @@ func (d *decoder) queryValues() ([][]byte, *strictjson.Error) {
 		return err
 	})
 	return values, err
+}
+
+// maxFieldPositions is more than the number of fields in any index.
+const maxFieldPositions = 16
+
+// fieldPositions decodes an array of positions among an index's fields.
+func (d *decoder) fieldPositions() (positions []int, _ *strictjson.Error) {
+	err := d.Array(func() *strictjson.Error {
+		if len(positions) == maxFieldPositions {
+			return d.Fail("exceeds the maximum of %d positions", maxFieldPositions)
+		}
+		position, err := d.Uint(maxFieldPositions)
+		positions = append(positions, int(position))
+		return err
+	})
+	return positions, err
 }
 
 // position decodes a pagination cursor, the "next" value of the previous page. An empty string yields nil,

@@ -31,6 +31,8 @@ type Range struct {
 	Usage bool
 	// check requests the page's check; see CheckOf.
 	check bool
+	// Filter has the conditions of ?where=, and is nil without them. Walk does not apply it.
+	Filter *store.Filter
 	// Expiry adds expires_at and ttl to the items of a stream.
 	Expiry bool
 	// Revision is the revision to read at, or 0 for the current revision.
@@ -98,6 +100,9 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	}
 	if stream && rq.CountOnly {
 		return rq, Invalid("count_only cannot be used with a stream")
+	}
+	if p := rq.parseWhere(q); p != nil {
+		return rq, p
 	}
 	if p := rq.parsePrefixes(q, stream); p != nil {
 		return rq, p
@@ -222,6 +227,11 @@ func (rq *Range) NextCursor(revision, count uint64, position []byte) string {
 	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
 }
 
+// EncodeCursor returns the bytes of NextCursor for a page without a count, before they are encoded in base64.
+func (rq *Range) EncodeCursor(revision uint64, position []byte) []byte {
+	return cursor{revision: revision, identity: rq.identity(), position: position}.bytes()
+}
+
 // HasCount reports whether the page has a count. A page with a check has none, unless that is all that it has,
 // because the check would not cover it.
 func (rq *Range) HasCount() bool { return !rq.check || rq.CountOnly }
@@ -232,7 +242,7 @@ func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
 	switch {
 	case !rq.HasCount():
 		return 0
-	case rq.cursor != nil && rq.cursor.count != 0: // the cursor of a checked page has none
+	case rq.cursor != nil && rq.cursor.count != 0: // the cursor of a checked or filtered page has none
 		return rq.cursor.count
 	case next == nil && rq.from == rq.keys && rq.Delimiter == nil && !rq.CountOnly:
 		return uint64(items) // this page is the whole range

@@ -99,12 +99,13 @@ const (
 	cmpJSON
 	cmpField
 	cmpUnchanged
+	cmpWhere
 )
 
 var cmpFields = []string{
 	cmpKey: "key", cmpKey64: "key64", cmpPrefix: "prefix", cmpPrefix64: "prefix64",
 	cmpTarget: "target", cmpOp: "op", cmpNumber: "number", cmpValue: "value", cmpValue64: "value64",
-	cmpJSON: "json", cmpField: "field", cmpUnchanged: "unchanged",
+	cmpJSON: "json", cmpField: "field", cmpUnchanged: "unchanged", cmpWhere: "where",
 }
 
 var cmpTargets = map[string]trivetpb.Compare_Target{
@@ -127,7 +128,13 @@ var cmpRelations = map[string]trivetpb.Compare_Relation{
 
 	"is_null":     trivetpb.Compare_IS_NULL,
 	"is_not_null": trivetpb.Compare_IS_NOT_NULL,
+
+	"in":       trivetpb.Compare_IN,
+	"prefix":   trivetpb.Compare_PREFIX,
+	"contains": trivetpb.Compare_CONTAINS,
 }
+
+const cmpRelationNames = "==, !=, <, <=, >, >=, in, prefix, contains, is_null or is_not_null"
 
 // decodeCompare decodes one comparison. The target, op and operand have no defaults, because a default could
 // hide a typo. is_null and is_not_null need no operand.
@@ -153,7 +160,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		case cmpTarget:
 			cmp.Target, err = named(d, cmpTargets, "value, version, create_revision, mod_revision, lease, field or time")
 		case cmpOp:
-			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, >, >=, is_null or is_not_null")
+			cmp.Relation, err = named(d, cmpRelations, cmpRelationNames)
 		case cmpNumber:
 			if hexadecimal = d.SkipSpace() == '"'; hexadecimal || cmp.Target == trivetpb.Compare_LEASE {
 				cmp.Number, err = d.leaseID()
@@ -168,6 +175,8 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 			document, err = d.document()
 		case cmpField:
 			cmp.Field, err = d.Text()
+		case cmpWhere:
+			cmp.Where, err = d.where()
 		case cmpUnchanged:
 			var text string
 			if text, err = d.Text(); err == nil {
@@ -206,9 +215,9 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
 	switch cmp.Target {
 	case trivetpb.Compare_VALUE:
-		return seen&strictjson.Fields(cmpValue, cmpValue64) == 0
+		return seen&strictjson.Fields(cmpValue, cmpValue64, cmpWhere) == 0
 	case trivetpb.Compare_FIELD, trivetpb.Compare_TIME:
-		return cmp.Relation != trivetpb.Compare_IS_NULL && cmp.Relation != trivetpb.Compare_IS_NOT_NULL
+		return !testsNull(cmp.Relation)
 	}
 	return false
 }
@@ -217,7 +226,6 @@ func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
 func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64, cmpJSON)
 	ofValue := cmp.Target == trivetpb.Compare_VALUE
-	testsNull := cmp.Relation == trivetpb.Compare_IS_NULL || cmp.Relation == trivetpb.Compare_IS_NOT_NULL
 	switch which := seen & strictjson.Fields(cmpKey, cmpKey64, cmpPrefix, cmpPrefix64); {
 	case seen.Has(cmpUnchanged):
 		return "field unchanged cannot be combined with other fields: give each comparison its own object"
@@ -225,13 +233,17 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 		return "field key or prefix is missing"
 	case which&(which-1) != 0:
 		return "key, key64, prefix and prefix64 are mutually exclusive"
+	case seen.Has(cmpWhere) && seen&^strictjson.Fields(cmpKey, cmpKey64, cmpWhere) != 0:
+		return "field where can be combined only with key or key64"
+	case seen.Has(cmpWhere):
+		return ""
 	case !seen.Has(cmpTarget):
 		return "field target is missing"
 	case !seen.Has(cmpOp):
 		return "field op is missing"
 	case cmp.Target == trivetpb.Compare_FIELD, cmp.Target == trivetpb.Compare_TIME:
-		return fieldCompareFault(seen, testsNull)
-	case testsNull:
+		return fieldCompareFault(seen, testsNull(cmp.Relation))
+	case testsNull(cmp.Relation):
 		return "is_null and is_not_null require target field"
 	case seen.Has(cmpField):
 		return `field "field" requires target field`

@@ -37,7 +37,7 @@ const (
 
 var wireLimits = map[protoreflect.Name]wireLimit{
 	"BatchOp": asOperation, "Op": asElement, "Compare": asElement, "Guard": asElement,
-	"Increment": asElement, "TxnOp": asDepth,
+	"Increment": asElement, "Condition": asElement, "TxnOp": asDepth,
 }
 
 type wireField struct {

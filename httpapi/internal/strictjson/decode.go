@@ -38,8 +38,8 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
-// in prepends an enclosing field or index to the error's path.
-func (e *Error) in(step string) *Error {
+// In prepends an enclosing field or index to the error's path.
+func (e *Error) In(step string) *Error {
 	if e != nil {
 		e.path = append(e.path, step)
 	}
@@ -176,15 +176,15 @@ func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, 
 		}
 		named |= 1 << place
 		if err := d.expect(':', "a colon"); err != nil {
-			return seen, err.in(name)
+			return seen, err.In(name)
 		}
 		if name == DocumentField || !d.null() {
 			seen |= 1 << place
 			if err := read(place); err != nil {
-				return seen, err.in(name)
+				return seen, err.In(name)
 			}
 		} else if slices.Contains(d.NotNull, name) {
-			return seen, d.Fail("is null: give it a value, or omit the field").in(name)
+			return seen, d.Fail("is null: give it a value, or omit the field").In(name)
 		}
 		switch d.SkipSpace() {
 		case ',':
@@ -231,7 +231,7 @@ func (d *Decoder) Array(read func() *Error) *Error {
 	}
 	for n := 0; ; n++ {
 		if err := read(); err != nil {
-			return err.in("[" + strconv.Itoa(n) + "]")
+			return err.In("[" + strconv.Itoa(n) + "]")
 		}
 		switch d.SkipSpace() {
 		case ',':

@@ -141,6 +141,9 @@ const (
 	// child with its own quota out of the shared part of the store.
 	LRU = 14
 
+	// Conditions adds comparisons with where, and the relations in, prefix and contains.
+	Conditions = 14
+
 	// ShortTTLs lets the TTL of a key, and the delay of a job, be shorter than a second.
 	ShortTTLs = 14
 

@@ -273,8 +273,16 @@ func knownCompare(c *trivetpb.Compare) error {
 	case c.HasUnknown(), c.Range != nil && HasUnknown(c.Range), c.Unchanged != nil && AnyUnknown(c.Unchanged.ProtoReflect()):
 		return errField
 	case c.Target < 0 || c.Target > trivetpb.Compare_TIME,
-		c.Relation < 0 || c.Relation > trivetpb.Compare_IS_NOT_NULL:
+		c.Relation < 0 || c.Relation > trivetpb.Compare_CONTAINS:
 		return errSetting
+	}
+	for _, condition := range c.Where {
+		if err := knownPlain(condition); err != nil {
+			return err
+		}
+		if condition.Relation < 0 || condition.Relation > trivetpb.Compare_CONTAINS {
+			return errSetting
+		}
 	}
 	return nil
 }
