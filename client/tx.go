@@ -66,7 +66,7 @@ func (tx *Tx) Get(key string) (Item, error) {
 	case err != nil:
 		return Item{}, tx.abortOn(err)
 	case it.Value == nil:
-		return Item{}, tx.errorOf(key, &trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND})
+		return Item{}, (&request{op: "get " + quoteShort(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
 	}
 	return it, nil
 }
@@ -88,8 +88,10 @@ func (tx *Tx) get(key string) (it Item, err error) {
 	for _, op := range steps {
 		value, p := op.replay(it.Value)
 		if p != nil {
-			p.Key = []byte(key)
-			return Item{}, tx.errorOf(key, p)
+			e := (&request{op: "update"}).errorOfProblem(p, "")
+			e.Key = key
+			e.nameSubject("key " + quoteShort(key))
+			return Item{}, e
 		}
 		it = Item{Key: key, Value: value}
 	}
@@ -136,11 +138,6 @@ func (tx *Tx) readKey(key string) (Item, error) {
 
 // reads returns the number of comparisons in the commit.
 func (tx *Tx) reads() int { return len(tx.read) + len(tx.checks) }
-
-// errorOf returns the error of a Get that the Tx has answered itself.
-func (tx *Tx) errorOf(key string, p *trivetpb.Problem) error {
-	return (&request{op: "get " + quoteShort(key)}).errorOfProblem(p, "")
-}
 
 // Put buffers a copy of value to be written at commit. The write conflicts with concurrent changes
 // to the key only if the Tx has read it.
