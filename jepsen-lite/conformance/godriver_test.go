@@ -44,6 +44,7 @@ func (d *goDriver) do(ctx context.Context, c call) (result any, err error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(lasting, cancel)()
+	// Go has no timeout for each request of one call, so that of a bulk call limits all of it.
 	if timeout, ok := c.Options["timeout"]; ok && c.On != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, seconds(timeout))
@@ -83,7 +84,7 @@ func failureOf(err error) error {
 	if !ok {
 		return err
 	}
-	return &failure{e.Code, e.Outcome.String(), e.Error(), object{"value": e.Value, "mod_revision": e.ModRevision, "index": e.Index}}
+	return &failure{e.Code, e.Outcome.String(), e.Error(), object{"value": e.Value, "mod_revision": e.ModRevision, "index": e.Index, "key": e.Key}}
 }
 
 // run calls the function of a rule.
@@ -170,6 +171,12 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		return object{"succeeded": result.Succeeded, "revision": result.Revision}, err
 	case "list":
 		return collect(on.List(ctx, client.Prefix(c.text(0)), options[client.ListOption](d, c.Options)...))
+	case "count":
+		return on.Count(ctx, client.Prefix(c.text(0)), options[client.CountOption](d, c.Options)...)
+	case "patch_all":
+		return on.PatchAll(ctx, c.text(0), bytesOf(c.Args[1]), options[client.BulkOption](d, c.Options)...)
+	case "delete_all":
+		return on.DeleteAll(ctx, c.text(0), options[client.BulkOption](d, c.Options)...)
 	case "query":
 		return collect(on.Query(ctx, c.text(0), queryOf(c.Options)))
 	case "query_page":
@@ -245,10 +252,26 @@ type goTx struct {
 	client *client.Client
 }
 
-func (d *goDriver) onTx(tx goTx, c call) (any, error) {
+// get returns null for a missing key, but fails if an earlier step needs that key.
+func (tx goTx) get(key string) (any, error) {
+	item, err := tx.Get(key)
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Key != "" {
+		return nil, err
+	}
+	return found(item, err)
+}
+
+func (d *goDriver) onTx(tx goTx, c call) (_ any, err error) {
 	switch c.Method {
 	case "get":
-		return found(tx.Get(c.text(0)))
+		return tx.get(c.text(0))
+	case "get_many":
+		keys := c.Args[0].([]any)
+		items := make([]any, len(keys))
+		for i := 0; i < len(keys) && err == nil; i++ {
+			items[i], err = tx.get(keys[i].(string))
+		}
+		return items, err
 	case "list":
 		return collect(tx.List(client.Prefix(c.text(0)), options[client.ListOption](d, c.Options)...))
 	case "query":

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -66,6 +67,8 @@ func (d *goDriver) option(name string, value any) any {
 		return client.Min(int64Of(value))
 	case "max":
 		return client.Max(int64Of(value))
+	case "where":
+		return whereOf(value)
 	case "limit":
 		return client.Limit(int(int64Of(value)))
 	case "after":
@@ -131,6 +134,39 @@ func (d *goDriver) fieldAddition(c call) client.FieldOption {
 	return client.AddField(c.Options["field"].(string), int64Of(c.Args[1]), options[client.BoundOption](d, c.Options, "field")...)
 }
 
+// whereOf converts a list of conditions, each of which is a field, an operator and usually an operand.
+func whereOf(conditions any) (where client.Conditions) {
+	for _, element := range conditions.([]any) {
+		c := element.([]any)
+		where = where.And(c[0].(string), c[1].(string), operandsOf(c[2:])...)
+	}
+	return where
+}
+
+// operandOf converts the times and the numbers that JSON lacks, also in a list.
+func operandOf(value any) any {
+	if list, ok := value.([]any); ok {
+		return operandsOf(list)
+	}
+	switch tag, content := tagged(value); tag {
+	case "":
+		return value
+	case "!time":
+		return timeOf(value)
+	default:
+		n, err := strconv.ParseFloat(content.(string), 64)
+		must(err)
+		return n
+	}
+}
+
+func operandsOf(values []any) (operands []any) {
+	for _, value := range values {
+		operands = append(operands, operandOf(value))
+	}
+	return operands
+}
+
 func queryOf(fields object) (q client.Query) {
 	var given struct {
 		Equal, In      []any
@@ -140,13 +176,17 @@ func queryOf(fields object) (q client.Query) {
 		Prefix, After  string
 		Reverse, Count bool
 		Limit, Offset  int
-		Timeout        any
+		Timeout, Where any
 	}
 	must(decodeStrictly(fields, &given))
-	if given.In != nil {
-		q.In = client.AnyOf(given.In)
+	if where, ok := fields["where"]; ok {
+		q.Where = whereOf(where)
 	}
-	q.Equal, q.Start, q.End, q.StartAfter, q.EndAt, q.Prefix = given.Equal, given.Start, given.End, given.StartAfter, given.EndAt, given.Prefix
+	if given.In != nil {
+		q.In = client.AnyOf(operandsOf(given.In))
+	}
+	q.Equal, q.Prefix = operandsOf(given.Equal), given.Prefix
+	q.Start, q.End, q.StartAfter, q.EndAt = operandOf(given.Start), operandOf(given.End), operandOf(given.StartAfter), operandOf(given.EndAt)
 	q.After, q.Reverse, q.Count, q.Limit, q.Offset = given.After, given.Reverse, given.Count, given.Limit, given.Offset
 	return q
 }
@@ -160,6 +200,10 @@ func indexOf(fields object) client.IndexSpec {
 // operation returns the write of a transaction that a call describes.
 func (d *goDriver) operation(on *client.Client, c call) client.Op {
 	switch c.Method {
+	case "require":
+		return client.OpRequire(c.text(0))
+	case "insert":
+		return client.OpInsert(c.text(0), bytesOf(c.Args[1]), options[client.OpPutOption](d, c.Options)...)
 	case "put":
 		return client.OpPut(c.text(0), bytesOf(c.Args[1]), options[client.OpPutOption](d, c.Options)...)
 	case "patch":
