@@ -105,7 +105,7 @@ func fullPage(q Query, fetch func(Query) (Page[Item], error)) (Page[Item], error
 	if q.Where.empty() {
 		return page, err
 	}
-	if q.Count && page.Count <= uint64(len(page.Items)) {
+	if q.Count && q.After == "" && page.Count <= uint64(len(page.Items)) {
 		page.Next = "" // the count has shown that the rest of the index has no match
 	}
 	want, size := min(cmp.Or(q.Limit, defaultQueryItems), pageItems), 0

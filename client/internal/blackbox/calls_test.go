@@ -269,7 +269,7 @@ func TestTxnRunsTheBranchThatItsComparisonsSelect(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, read.Results[0].Get.Found)
 
-	_, err = c.Txn().Then(client.OpAdd("txn/n", 1), client.OpPut("txn/n", nil)).Commit(ctx)
+	_, err = c.Txn().Then(client.OpAdd("txn/n", 1), client.OpDeleteRange(client.Prefix("txn/"))).Commit(ctx)
 	require.Equal(t, "duplicate_key", requireError(t, err, client.NotApplied, client.ErrBadRequest).Code)
 	_, err = c.Txn().Then(client.OpPut("txn/x", []byte("x"))).Commit(ctx, client.Stale())
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)

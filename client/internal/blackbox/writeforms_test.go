@@ -87,7 +87,7 @@ func TestFailedTxnNamesItsOperationAndKey(t *testing.T) {
 		for want, txn := range map[string]*client.Txn{
 			"out_of_bounds then[1] \xff":      c.Txn().Then(get, client.OpIncrement("\xff", -1, client.Min(0))),
 			"key_not_found else[0].then[1] k": c.Txn().If(client.Exists("k")).Else(client.OpTxn(c.Txn().Then(get, client.OpTouch("k")))),
-			"duplicate_key then[1] u/2":       c.Txn().Then(taken, taken),
+			"duplicate_key then[1] u/2":       c.Txn().Then(client.OpDeleteRange(client.Prefix("u/")), taken),
 			"not_unique then[1].then[0] u/2":  c.Txn().Then(get, client.OpTxn(c.Txn().Then(taken))),
 			"bad_request if[0] k":             c.Txn().If(client.FieldOf("k", "/a").Equal([]int{})),
 		} {
