@@ -23,19 +23,26 @@ func newQuery() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "query NAME [VALUE...]",
 		Short: "List documents by their indexed fields",
-		Long: `List the documents whose leading indexed fields equal the VALUEs, in index order.
---in accepts several values for the next field, which then does not affect the
-order. --start or --start-after, --end or --end-at, and --prefix bound the field
-after those; a date alone means midnight UTC. The output is that of trivet list.
+		Long: `List the documents that meet the conditions, in index order. The output is that
+of trivet list.
+
+` + connect.WhereHelp + `
+
+Conditions narrow the part of the index that is read if they are == on its
+leading fields, then one in, then bounds or prefix on the next field. Any other
+is a filter, which is tested on each document and rules out --offset.
+
+Instead of --where, VALUEs give the leading fields by position, --in the next
+one, and --start, --start-after, --end, --end-at and --prefix the one after.
 
 If --limit cuts the results short, the --after token for the next page is
 printed to standard error. It never expires.
 
 The exit status is 1 if the index does not exist or is not ready.`,
-		Example: `  trivet index query email ann@example.com
-  trivet index query email --prefix ann
-  trivet index query price books --start 9.99 --end 20 --limit 50
-  trivet index query price --in books --in games --count`,
+		Example: `  trivet index query email --where '/email == "ann@example.com"'
+  trivet index query price --where '/shelf == "books"' --where '/price < 20'
+  trivet index query price --where '/shelf in ["books","games"]' --count
+  trivet index query sales --where-time '/created >= "2030-05-01"'`,
 		Args: cli.Takes(1, 5),
 	}
 	in := cmd.Flags().StringArray("in", nil, "accepted value of the next field (repeat for up to 1000)")
@@ -62,6 +69,7 @@ The exit status is 1 if the index does not exist or is not ready.`,
 	for _, name := range []string{"prefix", "after", "in", "offset", "count"} {
 		cli.NotFromEnv(cmd, name)
 	}
+	where := connect.AddWhereFlags(cmd)
 	read := connect.AddReadFlags(cmd)
 	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
 		freshness, err := read.Freshness(cmd)
@@ -70,6 +78,9 @@ The exit status is 1 if the index does not exist or is not ready.`,
 		}
 		if cmd.Flags().Changed("limit") && q.Limit < 1 {
 			return cli.Failf(cli.ExitUsage, "--limit must be at least 1")
+		}
+		if q.Where, err = where.Conditions(); err != nil {
+			return err
 		}
 		index, err := c.Index(ctx, args[0], freshness...)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -17,9 +16,7 @@ import (
 
 // NewDelete returns the delete command.
 func NewDelete() *cobra.Command {
-	var prefixes []string
 	var ifRevision uint64
-	var nonAtomic bool
 	cmd := &cobra.Command{
 		Use:   "delete (KEY | --prefix P...)",
 		Short: "Delete a key, or all keys with a prefix",
@@ -28,7 +25,10 @@ func NewDelete() *cobra.Command {
 
 --non-atomic deletes any number of keys in small batches, which other writes do
 not have to wait long for. Keys that are written meanwhile may remain. If it is
-interrupted, run it again.
+interrupted, run it again. With --where, it deletes only the documents that
+still match at the time of their batch. --dry-run counts the keys instead.
+
+` + connect.WhereHelp + `
 
 The exit status is 1 if the key does not exist, or if --if-revision or --guard
 fails. A prefix that matches no keys is not an error.`,
@@ -36,32 +36,34 @@ fails. A prefix that matches no keys is not an error.`,
   trivet delete greeting --if-revision 7
   trivet delete --prefix carts/
   trivet delete --prefix tickets/acme/ --prefix comments/acme/
-  trivet delete --prefix events/2025/ --non-atomic`,
+  trivet delete --prefix events/2025/ --non-atomic
+  trivet delete --prefix scans/ --non-atomic --where-time '/at < "2030-01-01"'`,
 		Args: cli.Takes(0, 1),
 	}
-	cmd.Flags().StringArrayVar(&prefixes, "prefix", nil, "delete all keys with this prefix (repeatable)")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "delete only if this is still the key's mod_revision")
-	cmd.Flags().BoolVar(&nonAtomic, "non-atomic", false, "with --prefix: delete any number of keys, in batches")
-	cli.KeepWhitespace(cmd, "prefix")
-	cli.NotFromEnv(cmd, "non-atomic")
-	cmd.MarkFlagsMutuallyExclusive("prefix", "if-revision")
+	bulk := addBulkFlags(cmd, "deleted")
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		ranged := cmd.Flags().Changed("prefix")
+		if err := bulk.check(); err != nil {
+			return err
+		}
+		ranged := bulk.ranged()
 		switch {
 		case ranged == (len(args) == 1):
 			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
-		case nonAtomic && !ranged:
-			return cli.Failf(cli.ExitUsage, "--non-atomic requires --prefix")
-		case slices.Contains(prefixes, ""):
-			return cli.Failf(cli.ExitUsage, "--prefix is empty, which would delete every key")
 		case cmd.Flags().Changed("if-revision") && ifRevision == 0:
 			return cli.Failf(cli.ExitUsage, "--if-revision must be at least 1: trivet get -v shows the key's mod_revision")
 		}
 		guards, err := guard.Options()
 		if err != nil {
 			return err
+		}
+		if bulk.where.Given() && len(guards) > 0 {
+			return cli.Failf(cli.ExitUsage, "--guard cannot be combined with --where or --where-time")
+		}
+		if bulk.where.Given() || bulk.dryRun {
+			return bulk.run(cmd, f, (*client.Client).DeleteAll)
 		}
 		identity := connect.WithNewIdentity()
 		options, ranging, committing := []client.DeleteOption{identity}, []client.WriteOption{}, []client.TxnOption{identity}
@@ -71,14 +73,14 @@ fails. A prefix that matches no keys is not an error.`,
 		if cmd.Flags().Changed("if-revision") {
 			options = append(options, client.IfRevision(ifRevision))
 		}
-		c, ctx, end, err := f.Open(cmd, nonAtomic) // batches need failover and a session
+		c, ctx, end, err := f.Open(cmd, bulk.nonAtomic) // batches need failover and a session
 		if err != nil {
 			return err
 		}
 		defer end()
 		var r client.DeleteResult
-		switch prefixes := prefix.Disjoint(prefixes); {
-		case nonAtomic:
+		switch prefixes := prefix.Disjoint(bulk.prefixes); {
+		case bulk.nonAtomic:
 			for _, prefix := range prefixes {
 				part, err := deleteInBatches(ctx, c, prefix, ranging, cli.NewProgress(cmd.ErrOrStderr(), ""))
 				r.Deleted, r.Revision = r.Deleted+part.Deleted, part.Revision
@@ -100,7 +102,7 @@ fails. A prefix that matches no keys is not an error.`,
 			return err
 		}
 		if f.JSON || ranged || r.Deleted > 0 {
-			err = printDeleted(cmd, f, r)
+			err = printChanged(cmd, f, bulk.done, r.Deleted, r.Revision)
 		}
 		if err != nil {
 			return cli.AfterWrite(err)
@@ -166,15 +168,4 @@ func endOfList(items iter.Seq2[client.Item, error]) (end string, _ error) {
 		end = item.Key + "\x00"
 	}
 	return end, nil
-}
-
-func printDeleted(cmd *cobra.Command, f *connect.Flags, r client.DeleteResult) (err error) {
-	if f.JSON {
-		return connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-			Deleted  uint64 `json:"deleted"`
-			Revision uint64 `json:"revision"`
-		}{r.Deleted, r.Revision})
-	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted %d at revision %d\n", r.Deleted, r.Revision)
-	return err
 }

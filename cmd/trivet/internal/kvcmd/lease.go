@@ -167,7 +167,7 @@ The exit status is 1 if the lease no longer exists.`,
 		if err != nil {
 			return err
 		}
-		return cli.AfterWrite(printDeleted(cmd, f, r))
+		return cli.AfterWrite(printChanged(cmd, f, "deleted", r.Deleted, r.Revision))
 	})
 	return cmd
 }

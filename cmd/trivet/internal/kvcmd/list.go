@@ -34,11 +34,14 @@ the rows of a table, use trivet export.
 
 --after continues behind a key, and reads each page at the current revision. Use
 it to page through a list or resume one. --after "" lists everything that way,
-for a reader that may pause for longer than the history is retained.`,
+for a reader that may pause for longer than the history is retained.
+
+` + connect.WhereHelp,
 		Example: `  trivet list carts/
   trivet list --keys-only --limit 10
   trivet list carts/ --after carts/7 --limit 50
   trivet list carts/ --count
+  trivet list parcels/ --where '/depot == "oslo"' --where '/carrier is_null'
   trivet list --json | jq -r .key`,
 		Args: cli.Takes(0, 1),
 	}
@@ -55,6 +58,7 @@ for a reader that may pause for longer than the history is retained.`,
 	cmd.MarkFlagsMutuallyExclusive("count", "limit")
 	cmd.MarkFlagsMutuallyExclusive("count", "keys-only")
 	cmd.MarkFlagsMutuallyExclusive("count", "after")
+	whereFlags := connect.AddWhereFlags(cmd)
 	read := connect.AddReadFlags(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -62,8 +66,11 @@ for a reader that may pause for longer than the history is retained.`,
 		if err != nil {
 			return err
 		}
-		var listing []client.ListOption
-		var counting []client.CountOption
+		where, err := whereFlags.Conditions()
+		if err != nil {
+			return err
+		}
+		listing, counting := []client.ListOption{where}, []client.CountOption{where}
 		for _, o := range freshness {
 			listing, counting = append(listing, o), append(counting, o)
 		}
@@ -133,7 +140,7 @@ for a reader that may pause for longer than the history is retained.`,
 			advance()
 			return connect.PrintListed(out, item, f.JSON)
 		}
-		if cmd.Flags().Changed("after") {
+		if cmd.Flags().Changed("after") || whereFlags.Given() { // a Stream needs the number of its items in advance
 			err = each(c.List(ctx, keys, listing...), show)
 		} else {
 			// Ask the client first, because its errors name the range, which those of a stream do not.

@@ -2,6 +2,8 @@ package kvcmd
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -21,8 +23,8 @@ func NewPatch() *cobra.Command {
 	var adds []string
 	var ifRevision uint64
 	cmd := &cobra.Command{
-		Use:   "patch KEY [JSON]",
-		Short: "Change fields of a JSON document",
+		Use:   "patch (KEY | --prefix P... --non-atomic) [JSON]",
+		Short: "Change fields of one or many JSON documents",
 		Long: `Atomically apply a JSON merge patch (RFC 7396) to the document at KEY. Members of
 the patch replace those of the document, and null deletes a member. Other
 members and the key's TTL are preserved. If JSON is "-", or is omitted without
@@ -31,25 +33,42 @@ members and the key's TTL are preserved. If JSON is "-", or is omitted without
 --add FIELD=N adds N to an integer field and prints the sum. FIELD is a JSON
 Pointer. Append ,min=N or ,max=N to bound the sum as in trivet add.
 
+--prefix with --non-atomic patches any number of documents in small batches,
+and keeps concurrent changes to other fields. With --where, it patches only the
+documents that still match at the time of their batch. If it is interrupted, run
+it again. --dry-run counts the documents instead.
+
+` + connect.WhereHelp + `
+
 The exit status is 1 if the key does not exist or is not a JSON document, or if
 a bound, condition or index rejects the change.`,
 		Example: `  trivet patch users/1 '{"name":"Ann","phone":null}'
-  trivet patch items/7 --add /stock=-3,min=0 --add /sold=3`,
-		Args: cli.Takes(1, 2),
+  trivet patch items/7 --add /stock=-3,min=0 --add /sold=3
+  trivet patch --prefix users/ --non-atomic --where '/tier is_null' '{"tier":1}'`,
+		Args: cli.Takes(0, 2),
 	}
 	cmd.Flags().StringArrayVar(&adds, "add", nil, "add to an integer field, given as FIELD=N[,min=N][,max=N] (repeatable)")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "write only if this is still the key's mod_revision")
 	cli.NotFromEnv(cmd, "add")
+	bulk := addBulkFlags(cmd, "patched")
+	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		guards, err := guard.Options()
+		switch err = cmp.Or(err, bulk.check()); {
+		case err != nil:
+			return err
+		case len(args) == 0 && !bulk.ranged(), len(args) == 2 && bulk.ranged():
+			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
+		case bulk.ranged() && len(adds)+len(guards) > 0:
+			return cli.Failf(cli.ExitUsage, "--prefix cannot be combined with --add or --guard")
+		case bulk.ranged():
+			return patchAll(cmd, f, bulk, args)
+		}
 		options := []client.PatchOption{connect.WithNewIdentity()}
 		if cmd.Flags().Changed("if-revision") {
 			options = append(options, client.IfRevision(ifRevision))
-		}
-		guards, err := guard.Options()
-		if err != nil {
-			return err
 		}
 		for _, g := range guards {
 			options = append(options, g)
@@ -96,6 +115,20 @@ a bound, condition or index rejects the change.`,
 		return cli.AfterWrite(err)
 	})
 	return cmd
+}
+
+// patchAll is the command with --prefix, whose only argument is the patch.
+func patchAll(cmd *cobra.Command, f *connect.Flags, bulk *bulkFlags, args []string) error {
+	if !bulk.nonAtomic {
+		return cli.Failf(cli.ExitUsage, "--prefix requires --non-atomic, because the documents are patched in batches")
+	}
+	patch, err := patchOf(cmd, append([]string{""}, args...))
+	if err != nil {
+		return err
+	}
+	return bulk.run(cmd, f, func(c *client.Client, ctx context.Context, prefix string, opts ...client.BulkOption) (uint64, error) {
+		return c.PatchAll(ctx, prefix, patch, opts...)
+	})
 }
 
 // patchOf returns the merge patch. The client checks that it is an object.

@@ -32,8 +32,11 @@ request is retried. The result is printed as JSON.
 A comparison has a key (or a prefix, to compare every key under it), a target
 (value, version, create_revision, mod_revision or lease), an op (== != < <= >
 >=) and a number or value. With the target field or time, it has a field and
-json instead; the ops is_null and is_not_null take only a field. An operation is
-a put, delete, get, range, add, touch, patch, enqueue, ack or txn.
+json instead, and also the ops in, prefix and contains; is_null and is_not_null
+take only a field. An operation is a put, delete, get, require, range, add,
+touch, patch, enqueue, ack or txn. The writes to a key apply in order. A require
+fails the transaction if its key is missing, and a put with if_none_match if its
+key exists.
 
 The exit status is 0 if "then" ran and 1 if "else" ran. --consistency applies
 only to read-only transactions.`,
