@@ -117,7 +117,7 @@ func Example_uniqueEmail() {
 			fmt.Println(email, "is taken")
 		}
 	}
-	for doc, err := range accounts.Query(ctx, "email", client.Query{Equal: []any{"ANN@example.com"}}) {
+	for doc, err := range accounts.Query(ctx, "email", client.Query{Where: client.Where("/email", "==", "ANN@example.com")}) {
 		fmt.Println(doc.Key, doc.Value.Email, err)
 	}
 	// Output:
@@ -153,4 +153,81 @@ func ExampleView_In() {
 	// Output:
 	// <nil>
 	// 220 1
+}
+
+// Parcel is a shipment that waits at a depot.
+type Parcel struct {
+	Depot   string    `json:"depot"`
+	Due     time.Time `json:"due"`
+	Carrier string    `json:"carrier,omitempty"`
+}
+
+// A transaction that reads nothing takes one request, and never conflicts.
+func ExampleTx_Insert() {
+	ctx, c, done := recipe()
+	defer done()
+	depots, parcels := client.JSON[struct{}](c, "depots/"), client.JSON[Parcel](c, "parcels/")
+	if _, err := c.Txn().Then(depots.OpPut("oslo", struct{}{}), client.OpAdd("credit/ann", 100)).Commit(ctx); err != nil {
+		log.Fatal(err)
+	}
+	const barcode, postage, insurance = "4711", 20, 5
+	for _, p := range []Parcel{{Depot: "atlantis"}, {Depot: "oslo"}, {Depot: "oslo"}} {
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			depots.In(tx).Require(p.Depot)    // or the update fails with ErrNotFound
+			parcels.In(tx).Insert(barcode, p) // or with ErrKeyExists
+			tx.Do(client.OpIncrement("credit/ann", -postage, client.Min(0)))
+			tx.Do(client.OpIncrement("credit/ann", -insurance, client.Min(0)))
+			return nil
+		})
+		fmt.Println("no depot:", errors.Is(err, client.ErrNotFound), "duplicate:", errors.Is(err, client.ErrKeyExists))
+	}
+	credit, err := c.Get(ctx, "credit/ann")
+	fmt.Println(string(credit.Value), err)
+	// Output:
+	// no depot: true duplicate: false
+	// no depot: false duplicate: false
+	// no depot: false duplicate: true
+	// 75 <nil>
+}
+
+// A payment that its caller may retry.
+func ExampleUpdateOnce_payment() {
+	ctx, c, done := recipe()
+	defer done()
+	accounts := client.JSON[Account](c, "accounts/")
+	const user, idempotencyKey, amount = "7", "f3a9", 50
+	for range 2 {
+		once := client.Once{Prefix: "requests/" + user + "/", Key: idempotencyKey, Request: fmt.Sprint("pay in ", amount)}
+		account, err := client.UpdateOnce(ctx, c, once, func(tx *client.Tx) (Account, error) {
+			return accounts.In(tx).Update(user, func(a *Account, _ bool) error {
+				a.Credit += amount
+				return nil
+			})
+		})
+		fmt.Println(account.Credit, err)
+	}
+	// Output:
+	// 50 <nil>
+	// 50 <nil>
+}
+
+// Select documents by their fields, and change all that match.
+func ExampleWhere() {
+	ctx, c, done := recipe()
+	defer done()
+	parcels, past := client.JSON[Parcel](c, "parcels/"), time.Now().Add(-time.Hour)
+	for i, p := range []Parcel{{"oslo", past, "ship"}, {"oslo", past.AddDate(1, 0, 0), ""}, {"bergen", past, ""}} {
+		if _, err := parcels.Put(ctx, fmt.Sprint(i), p); err != nil {
+			log.Fatal(err)
+		}
+	}
+	late := client.Where("/depot", "==", "oslo").And("/due", "<", time.Now())
+	for parcel, err := range parcels.List(ctx, late) {
+		fmt.Println(parcel.Key, err)
+	}
+	n, err := parcels.PatchAll(ctx, map[string]any{"carrier": "post"}, client.Where("/carrier", "is_null"))
+	fmt.Println(n, err)
+	// Output:
+	// 0 <nil>
+	// 2 <nil>
 }

@@ -70,7 +70,7 @@ func (s *shop) signUp(ctx context.Context, email string) (id string, err error) 
 
 // logIn starts a session. A real shop would check a password here.
 func (s *shop) logIn(ctx context.Context, email string) (token string, err error) {
-	page, err := s.users.QueryPage(ctx, "email", client.Query{Equal: []any{email}})
+	page, err := s.users.QueryPage(ctx, "email", client.Query{Where: client.Where("/email", "==", email)})
 	if err != nil {
 		return "", err
 	}
@@ -105,17 +105,21 @@ func (s *shop) buy(ctx context.Context, who login, id, item string, quantity int
 	if err != nil {
 		return false, err
 	}
-	res, err := s.c.Txn().If(client.Absent("orders/"+key)).Then(
+	_, err = s.c.Txn().Then(
+		s.orders.OpInsert(key, order{id, who.Customer, item, quantity, "new", time.Now().UTC()}), // first, so that a repeat needs no stock
 		client.OpPatch("items/"+item, nil, client.AddField("/stock", -quantity, client.Min(0))),
-		s.orders.OpPut(key, order{id, who.Customer, item, quantity, "new", time.Now().UTC()}),
 		s.mail.OpEnqueue(job, client.Group(who.Customer)),
 	).Commit(ctx)
-	return res.Succeeded, err
+	if errors.Is(err, client.ErrKeyExists) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // history returns a page of a customer's orders with one status, newest first.
 func (s *shop) history(ctx context.Context, who login, status, after string) (orders []order, next string, err error) {
-	page, err := s.orders.QueryPage(ctx, "orders", client.Query{Equal: []any{who.Customer, status}, Reverse: true, Limit: pageSize, After: after})
+	where := client.Where("/customer", "==", who.Customer).And("/status", "==", status)
+	page, err := s.orders.QueryPage(ctx, "orders", client.Query{Where: where, Reverse: true, Limit: pageSize, After: after})
 	orders = make([]order, len(page.Items))
 	for i, doc := range page.Items {
 		orders[i] = doc.Value

@@ -82,7 +82,8 @@ func orders(ctx context.Context, c *client.Client) {
 		{Field: "/customer", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime}}})
 	check(err)
 	handle("GET /orders/{customer}", func(w http.ResponseWriter, r *http.Request) error {
-		found, err := orders.QueryPage(r.Context(), "orders", client.Query{Equal: []any{r.PathValue("customer")}, Reverse: true, Limit: 20, After: r.FormValue("after")})
+		where := client.Where("/customer", "==", r.PathValue("customer"))
+		found, err := orders.QueryPage(r.Context(), "orders", client.Query{Where: where, Reverse: true, Limit: 20, After: r.FormValue("after")})
 		if err != nil {
 			return err
 		}
@@ -95,19 +96,7 @@ func orders(ctx context.Context, c *client.Client) {
 
 	// need: migration
 	handle("POST /migrate", func(w http.ResponseWriter, r *http.Request) error {
-		var batch []client.Op
-		for order, err := range orders.List(r.Context(), client.After("")) {
-			if err == nil && len(batch) == 100 {
-				_, err = c.Txn().Then(batch...).Commit(r.Context())
-				batch = nil
-			}
-			if err != nil {
-				return err
-			}
-			batch = append(batch, client.OpTxn(c.Txn().If(client.Exists(order.Item.Key), client.FieldOf(order.Item.Key, "/currency").IsNull()).
-				Then(orders.OpPatch(order.Key, map[string]any{"currency": "EUR"}))))
-		}
-		_, err := c.Txn().Then(batch...).Commit(r.Context())
+		_, err := orders.PatchAll(r.Context(), map[string]any{"currency": "EUR"}, client.Where("/currency", "is_null"))
 		return err
 	})
 	// need: none
