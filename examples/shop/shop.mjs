@@ -53,7 +53,7 @@ const routes = {
   async 'POST /logins'(request) {
     const { email } = await decode(request);
     if (!validEmail(email)) refuse('bad_request');
-    const [user] = (await trivet.queryPage('email', { equal: [email] })).items;
+    const [user] = (await trivet.queryPage('email', { where: [['/email', '==', email]] })).items;
     if (!user) refuse('not_logged_in');
     const token = randomUUID();
     await trivet.put(`logins/${token}`, { customer: user.key.slice('users/'.length), email: user.value.email }, { ttl: '30m' });
@@ -66,20 +66,24 @@ const routes = {
     const { id, item, quantity } = await decode(request);
     if (!validID(id) || !validID(item) || !Number.isInteger(quantity) || quantity < 1 || quantity > 1000) refuse('bad_request');
     const order = `${customer}/${id}`;
-    return trivet.transaction(async (tx) => {
-      if (await tx.get(`orders/${order}`)) return [200, { id }];
-      tx.add(`items/${item}`, -quantity, { field: '/stock', min: 0 });
-      tx.put(`orders/${order}`, { id, customer, item, quantity, status: 'new', created: new Date() });
-      tx.enqueue('mail', { to: email, order }, { group: customer });
-      return [201, { id }];
-    });
+    try {
+      await trivet.transaction((tx) => {
+        // The insert comes first, so that a repeated request needs no stock.
+        tx.insert(`orders/${order}`, { id, customer, item, quantity, status: 'new', created: new Date() });
+        tx.add(`items/${item}`, -quantity, { field: '/stock', min: 0 });
+        tx.enqueue('mail', { to: email, order }, { group: customer });
+      });
+    } catch (error) {
+      if (error.code === 'key_exists') return [200, { id }];
+      throw error;
+    }
+    return [201, { id }];
   },
 
   async 'GET /orders'(request, params) {
     const { customer } = await admit(request);
-    const page = await trivet.queryPage('orders', {
-      equal: [customer, params.get('status') || 'confirmed'], reverse: true, limit: 20, after: params.get('after') || undefined,
-    });
+    const where = [['/customer', '==', customer], ['/status', '==', params.get('status') || 'confirmed']];
+    const page = await trivet.queryPage('orders', { where, reverse: true, limit: 20, after: params.get('after') || undefined });
     return [200, { orders: page.items.map(({ value: { mails, ...order } }) => order), next: page.next ?? '' }];
   },
 };
@@ -89,7 +93,10 @@ async function sendMail(job) {
   const mail = job.value;
   if (typeof mail?.order !== 'string') throw new PermanentError('invalid mail');
   console.error(`mail to ${JSON.stringify(mail.to)}: order ${mail.order} is confirmed`);
-  await job.done([{ op: 'patch', key: `orders/${mail.order}`, json: { status: 'confirmed' }, add: [{ field: '/mails', delta: 1 }] }]);
+  await job.done((tx) => {
+    tx.patch(`orders/${mail.order}`, { status: 'confirmed' });
+    tx.add(`orders/${mail.order}`, 1, { field: '/mails' });
+  });
 }
 
 await trivet.createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });

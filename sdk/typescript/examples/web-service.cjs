@@ -86,7 +86,7 @@ const indexed = trivet.createIndex('orders', {
 });
 app.get('/orders/:customer', async ({ params, query }, res) => {
   const { items, next } = await trivet.queryPage('orders', {
-    equal: [params.customer],
+    where: [['/customer', '==', params.customer]],
     reverse: true,
     limit: 20,
     after: query.after || null,
@@ -96,15 +96,7 @@ app.get('/orders/:customer', async ({ params, query }, res) => {
 
 // need: migration
 app.post('/migrate', async (req, res) => {
-  const backfill = (keys) =>
-    trivet.transaction(async (tx) => {
-      for (const order of await tx.getMany(keys)) {
-        if (order && !order.value.currency) tx.patch(order.key, { currency: 'EUR' });
-      }
-    });
-  const keys = [];
-  for await (const { key } of trivet.list('orders/')) if (keys.push(key) === 100) await backfill(keys.splice(0));
-  await backfill(keys);
+  await trivet.patchAll('orders/', { currency: 'EUR' }, { where: [['/currency', 'is_null']] });
   res.sendStatus(200);
 });
 
