@@ -52,7 +52,7 @@ test('a tx that is misused fails', async () => {
     TypeError,
   );
   await assert.rejects(
-    trivet.update(key, (_, tx) => tx.ops.push({ op: 'delete', prefix: '' })),
+    trivet.update(key, (_, tx) => void tx.ops.push({ op: 'delete', prefix: '' })),
     /prefix is empty/,
   );
   assert.equal(await trivet.get(key), undefined);
