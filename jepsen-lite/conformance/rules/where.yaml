@@ -154,7 +154,7 @@
       $read.call: [$read.of]
       with: {where: [$condition]}
       fails: &invalid {code: !match "^(TypeError|ValueError|bad_request|too_large)$"}
-    - {query: [$id], with: {where: [[/n, "==", "1"]]}, refused: /n}
+    - {query: [$id], with: {where: [[/n, "==", one]]}, refused: /n}
     - {query: [$id], with: {where: [[/n, "==", 1]], equal: [1]}, refused: where}
     - each: *reads
       all:
