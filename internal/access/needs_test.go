@@ -47,6 +47,7 @@ func rows() []row {
 	owned.Guards = []*trivetpb.Guard{{Pool: []byte("p"), Token: 1}}
 	return []row{
 		{name: "op: get", c: op(get), needs: readKeys},
+		{name: "op: require", c: op(&trivetpb.Op{Op: &trivetpb.Op_Require{Require: &trivetpb.RequireOp{Key: k}}}), needs: readKeys},
 		{name: "op: range", c: op(&trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: keys}}}), needs: readKeys},
 		{name: "op: range without an end", c: op(&trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{}}}), needs: needs(Keys, "", Read)},
 		{name: "op: put", c: op(put), needs: writeKeys},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -30,6 +31,8 @@ const (
 	instances, callersPerInstance = 3, 2
 	commitsPerLeader              = 100
 	markers                       = "markers/"
+	// The documents under lasting are never deleted, so that a patch of them cannot fail.
+	lasting = documents + "0/"
 )
 
 func TestTransactionsAreSerializableWhileTheLeaderIsKilled(t *testing.T) {
@@ -73,11 +76,16 @@ func runTransactions(t *testing.T, name string, kills int, readsOutside bool) er
 	}
 	group, running := errgroup.WithContext(ctx)
 	w := &workload{driver: d, ctx: running, readsOutside: readsOutside}
+	var creation attempt
+	for i := range 3 {
+		creation = append(creation, operation{Method: "put", Key: fmt.Sprint(lasting, i)})
+	}
+	require.NoError(t, w.transact(handles[0], creation, false))
 	var stop atomic.Bool
 	for i := range instances * callersPerInstance {
 		group.Go(func() (err error) {
 			for random := rand.New(rand.NewPCG(*seed, uint64(i))); err == nil && !stop.Load(); {
-				err = w.transact(handles[i%instances], random)
+				err = w.transact(handles[i%instances], generateOperations(random), random.IntN(10) == 0)
 			}
 			return err
 		})
@@ -88,13 +96,16 @@ func runTransactions(t *testing.T, name string, kills int, readsOutside bool) er
 	})
 	require.NoError(t, group.Wait())
 
-	final, attempts := w.readResults(t, admin), 0
+	final, attempts, refusals := w.readResults(t, admin), 0, map[string]int{}
+	w.watchResults(t, admin)
 	for _, tx := range w.history {
 		attempts += len(tx.attempts)
+		refusals[tx.refusal]++
 	}
 	t.Logf("seed %d: %d transactions, %d attempts, %d killed leaders", *seed, len(w.history), attempts, kills)
 	if !readsOutside {
 		require.Greater(t, attempts, len(w.history), "no transaction had a conflict")
+		require.Len(t, refusals, 3, "inserts and requires must both fail sometimes")
 	}
 	return checkSerializable(w.history, final)
 }
@@ -122,7 +133,7 @@ func (w *workload) killLeaders(members *cluster.Cluster, kills int) error {
 	}
 }
 
-// generateOperations returns reads, then writes of distinct keys, and then perhaps a get of one of those.
+// generateOperations returns reads, and then writes and gets of up to three keys, in any order.
 func generateOperations(random *rand.Rand) (ops attempt) {
 	var keys []string
 	for i := range 12 {
@@ -136,20 +147,22 @@ func generateOperations(random *rand.Rand) (ops attempt) {
 			{Method: "query", N: random.IntN(100)},
 		}[random.IntN(3)])
 	}
-	for _, i := range random.Perm(len(keys))[:random.IntN(4)] {
-		write := operation{Method: []string{"put", "put", "delete"}[random.IntN(3)], Key: keys[i], N: random.IntN(100)}
-		if strings.HasPrefix(write.Key, counters) {
-			ops = append(ops, operation{Method: "add", Key: write.Key, N: write.N})
-		} else if ops = append(ops, write); random.IntN(4) == 0 {
-			ops = append(ops, operation{Method: "get", Key: write.Key})
+	written := random.Perm(len(keys))[:1+random.IntN(3)]
+	for range random.IntN(7) {
+		key := keys[written[random.IntN(len(written))]]
+		methods := []string{"put", "put", "put", "delete", "delete", "get", "get", "insert", "require"}
+		if strings.HasPrefix(key, counters) {
+			methods = []string{"add", "add", "add", "add", "delete", "get"}
+		} else if strings.HasPrefix(key, lasting) {
+			methods = []string{"put", "patch", "add", "add", "get", "require"}
 		}
+		ops = append(ops, operation{Method: methods[random.IntN(len(methods))], Key: key, N: random.IntN(100)})
 	}
 	return ops
 }
 
-// transact runs and records one transaction. A tenth of the functions throw at their end.
-func (w *workload) transact(instance any, random *rand.Rand) error {
-	ops, throws := generateOperations(random), random.IntN(10) == 0
+// transact runs and records one transaction, whose function may throw at its end.
+func (w *workload) transact(instance any, ops attempt, throws bool) error {
 	t := &transaction{began: w.clock.Add(1), writes: !throws && slices.ContainsFunc(ops, func(op operation) bool { return !op.reads() })}
 	w.mu.Lock()
 	markerKey := fmt.Sprint(markers, len(w.history))
@@ -180,6 +193,9 @@ func (w *workload) transact(instance any, random *rand.Rand) error {
 	t.ended = w.clock.Add(1)
 	f, failed := errors.AsType[*failure](err)
 	t.returned, t.unknown = err == nil || failed && f.Message == "on purpose", failed && f.Outcome == "unknown"
+	if failed && (f.Code == "key_exists" || f.Code == "key_not_found") && !t.unknown {
+		t.returned, t.refusal = true, f.Code
+	}
 	if err == nil && t.writes {
 		w.commits.Add(1)
 	}
@@ -196,12 +212,14 @@ func (op operation) reads() bool {
 func (op operation) execute(ctx context.Context, d driver, on any) (state, error) {
 	c := call{On: on, Method: op.Method, Args: []any{op.Key}}
 	switch op.Method {
-	case "put":
+	case "put", "insert", "patch":
 		c.Args = append(c.Args, object{"n": op.N})
 	case "add":
-		c.Args = append(c.Args, plain(op.N))
+		if c.Args = append(c.Args, plain(op.N)); strings.HasPrefix(op.Key, documents) {
+			c.Options = object{"field": "/n"}
+		}
 	case "query":
-		c.Args, c.Options = []any{"n"}, object{"start": op.N, "end": op.N + querySpan}
+		c.Args, c.Options = []any{"n"}, object{"where": []any{[]any{"/n", ">=", op.N}, []any{"/n", "<", op.N + querySpan}}}
 	}
 	result, err := d.do(ctx, c)
 	items, isList := result.([]any)
@@ -233,7 +251,39 @@ func (w *workload) readResults(t *testing.T, admin *client.Client) state {
 			others = append(others, plain(itemOf(item)))
 			continue
 		}
-		w.history[i].marker = &marker{integer(plain(valueOfBytes(item.Value))), int(item.Version), int(item.ModRevision)}
+		w.history[i].marker = &marker{integer(plain(valueOfBytes(item.Value))), int(item.Version), int(item.ModRevision), nil}
 	}
 	return stateOf(others)
+}
+
+// watchResults replays the history with a watch, and gives each marker the state at its revision.
+func (w *workload) watchResults(t *testing.T, admin *client.Client) {
+	at := map[int]*marker{}
+	for _, tx := range w.history {
+		if tx.marker != nil {
+			at[tx.marker.revision] = tx.marker
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	s := state{}
+	for frame, err := range admin.Watch(ctx, client.All(), client.FromRevision(2)) {
+		require.NoError(t, err)
+		changed := map[string]bool{}
+		for _, event := range frame.Events {
+			key := event.Item.Key
+			require.False(t, changed[key], "%s changed twice in revision %d", key, frame.Revision)
+			if changed[key] = true; event.Type == client.EventDelete {
+				delete(s, key)
+			} else if !strings.HasPrefix(key, markers) {
+				maps.Copy(s, stateOf([]any{plain(itemOf(event.Item))}))
+			}
+		}
+		if m := at[int(frame.Revision)]; m != nil {
+			m.watched = maps.Clone(s)
+			if delete(at, m.revision); len(at) == 0 {
+				return
+			}
+		}
+	}
 }
