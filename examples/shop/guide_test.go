@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"trivet/client"
 	"trivet/trivettest"
@@ -36,9 +38,9 @@ func TestGuide(t *testing.T) {
 
 	_, err := c.Put(ctx, "items/mug", []byte(`{"stock":5}`))
 	require.NoError(t, err)
-	_, err = c.Txn().If(client.Absent("sales/1")).Then(
+	_, err = c.Txn().Then(
+		sales.OpInsert("1", Order{Customer: "ann", Status: "paid", Created: time.Now()}),
 		client.OpPatch("items/mug", nil, client.AddField("/stock", -3, client.Min(0))),
-		sales.OpPut("1", Order{Customer: "ann", Status: "paid", Created: time.Now()}),
 		c.Queue("mail").OpEnqueue([]byte(`{"order":1}`)),
 	).Commit(ctx) // ErrOutOfBounds if fewer than three are left
 	require.NoError(t, err)
@@ -145,8 +147,8 @@ func TestGuideToListsAndSchemas(t *testing.T) {
 
 	line := []byte("{}")
 	for _, want := range []int{1, 0} { // the second child has no parent
-		_, err = c.Txn().If(client.Exists("sales/1")).Then(client.OpPut("lines/1/mug", line)).Commit(ctx)
-		require.NoError(t, err)
+		_, err = c.Txn().Then(sales.OpRequire("1"), client.OpPut("lines/1/mug", line)).Commit(ctx)
+		require.Equal(t, want == 0, errors.Is(err, client.ErrNotFound), err)
 		n, err := c.Count(ctx, client.Prefix("lines/"))
 		require.NoError(t, err)
 		require.EqualValues(t, want, n)
@@ -154,21 +156,50 @@ func TestGuideToListsAndSchemas(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	var batch []client.Op
-	for user, err := range users.List(ctx, client.After("")) {
-		require.NoError(t, err)
-		batch = append(batch, client.OpTxn(c.Txn().If(client.Exists(user.Item.Key), client.FieldOf(user.Item.Key, "/plan").IsNull()).
-			Then(users.OpPatch(user.Key, map[string]any{"plan": "free"}))))
-		if len(batch) == 100 {
-			_, err = c.Txn().Then(batch...).Commit(ctx)
-			require.NoError(t, err)
-			batch = nil
-		}
-	}
-	_, err = c.Txn().Then(batch...).Commit(ctx)
+	n, err := users.PatchAll(ctx, map[string]any{"plan": "free"}, client.Where("/plan", "is_null"))
 	require.NoError(t, err)
+	require.EqualValues(t, 1, n)
 	byKey, err := users.GetMany(ctx, []string{"1", "2", "3"}) // omits missing keys
 	require.NoError(t, err)
 	require.Len(t, byKey, 2)
 	require.Equal(t, []string{"free", "pro"}, []string{byKey["1"].Value["plan"], byKey["2"].Value["plan"]})
+}
+
+func TestGuideToDocumentsThatAreDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory()).Client()
+		ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer stop()
+		invoices, ticks, mail := client.JSON[map[string]any](c, "invoices/"), c.Queue("ticks"), c.Queue("mail")
+		require.NoError(t, c.DeclareIndex(ctx, "due", client.IndexSpec{Prefix: "invoices/", Fields: []client.IndexField{{Field: "/status"}, {Field: "/due", Type: client.IndexTime}}}))
+		for id, in := range map[string]time.Duration{"soon": 2 * time.Minute, "later": time.Hour} {
+			_, err := invoices.Put(ctx, id, map[string]any{"status": "open", "due": time.Now().Add(in)})
+			require.NoError(t, err)
+		}
+
+		remind := func(ctx context.Context, _ *client.Job) error {
+			due := client.Where("/status", "==", "open").And("/due", "<", time.Now())
+			for invoice, err := range invoices.Query(ctx, "due", client.Query{Where: due}) {
+				if err == nil {
+					_, err = c.Txn().If(client.Unchanged(invoice.Item)).
+						Then(invoices.OpPatch(invoice.Key, map[string]any{"status": "reminded"}), mail.OpEnqueue([]byte(invoice.Key))).Commit(ctx)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		group, ctx := errgroup.WithContext(ctx)
+		group.Go(func() error { return ticks.Every(ctx, time.Minute) })
+		group.Go(func() error { return ticks.Work(ctx, remind) })
+		require.NoError(t, group.Wait())
+
+		job, err := mail.Receive(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, "soon", string(job.Value()))
+		stats, err := mail.Stats(t.Context())
+		require.NoError(t, err)
+		require.Zero(t, stats.Ready)
+	})
 }

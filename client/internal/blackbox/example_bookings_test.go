@@ -35,7 +35,8 @@ func changeBooking(ctx context.Context, c *client.Client, recipe, id string, b B
 		if !b.End.After(b.Start) {
 			return errors.New("a booking must end after it starts")
 		}
-		for other, err := range bookings.In(tx).Query("bookings", client.Query{Equal: []any{b.Room}, StartAfter: b.Start, Limit: 2}) {
+		later := client.Where("/room", "==", b.Room).And("/end", ">", b.Start)
+		for other, err := range bookings.In(tx).Query("bookings", client.Query{Where: later, Limit: 2}) {
 			if err != nil {
 				return err
 			}
@@ -47,9 +48,7 @@ func changeBooking(ctx context.Context, c *client.Client, recipe, id string, b B
 			reminders.OpEnqueue([]byte(id), client.RunAt(b.Start.Add(-time.Hour)), client.Unique(id), client.Replace()))
 	}
 	move := func(tx *client.Tx) error {
-		if _, err := bookings.In(tx).Get(id); err != nil {
-			return err // a move must not recreate a canceled booking
-		}
+		bookings.In(tx).Require(id) // a move must not recreate a canceled booking
 		return book(tx)
 	}
 	cancel := func(tx *client.Tx) error {

@@ -44,10 +44,13 @@ class RecipeTest(unittest.TestCase):
 
     def test_take_from_stock(self):
         self.client.put("items/mug", {"stock": 5})
-        with ThreadPoolExecutor(3) as threads:
-            list(threads.map(lambda id: self.recipe(id=id, order={}), "aaa"))
-        self.assertRaisesRegex(TrivetError, "^out_of_bounds", self.recipe, id="ab", order={})
-        self.assertEqual((self.values("items/"), self.values("sales/a"), self.jobs("mail")), ([{"stock": 2}], [{}], 1))
+        order = {"lines": [{"item": "mug", "count": 1}, {"item": "mug", "count": 2}]}
+        self.recipe(id="a", order=order)
+        self.assertRaisesRegex(TrivetError, "^key_exists", self.recipe, id="a", order=order)
+        self.assertRaisesRegex(TrivetError, "^out_of_bounds", self.recipe, id="ab", order=order)
+        self.assertEqual(
+            (self.values("items/"), self.values("sales/a"), self.jobs("mail")), ([{"stock": 2}], [order], 1)
+        )
 
     def test_apply_a_webhook_once(self):
         def deliver(id):
@@ -72,6 +75,17 @@ class RecipeTest(unittest.TestCase):
         for n in (1, 2):
             self.recipe(order={"n": n})
         self.assertEqual(self.client.get("sales/000000000002").value, {"n": 2})
+
+    def test_filter_without_an_index(self):
+        for i, more in enumerate([{}, {"packer": None}, {"packer": "bob"}, {"labels": []}]):
+            self.client.put(f"sales/g{i}", {"labels": ["gift"]} | more)
+        self.assertEqual(self.recipe()["unpacked"], 2)
+
+    def test_add_a_field(self):
+        self.client.put("users/plan1", {"plan": "pro"})
+        self.client.put("users/plan2", {})
+        self.recipe()
+        self.assertEqual(self.values("users/plan"), [{"plan": "pro"}, {"plan": "free"}])
 
     def test_fetch_the_next_page(self):
         types = {"/customer": "text", "/status": "text", "/created": "time"}

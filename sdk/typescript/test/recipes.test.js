@@ -19,11 +19,13 @@ const jobsIn = async (queue) => (await trivet.request('GET', `/v1/queues/${queue
 const checks = {
   async 'Take from stock'(run) {
     await trivet.put('items/mug', { stock: 5 });
-    await Promise.all([1, 1, 1].map((id) => run({ id, order: {} })));
-    await assert.rejects(run({ id: 2, order: {} }), { code: 'out_of_bounds' });
+    const order = { lines: [1, 2].map((count) => ({ item: 'mug', count })) };
+    await run({ id: 1, order });
+    await assert.rejects(run({ id: 1, order }), { code: 'key_exists' });
+    await assert.rejects(run({ id: 2, order }), { code: 'out_of_bounds' });
     assert.deepEqual(
       [await valuesOf('items/'), await valuesOf('sales/'), await jobsIn('mail')],
-      [[{ stock: 2 }], [{}], 1],
+      [[{ stock: 2 }], [order], 1],
     );
   },
   async 'Apply a webhook once'(run) {
@@ -43,6 +45,16 @@ const checks = {
   async 'Generate IDs'(run) {
     for (const n of [1, 2]) await run({ order: { n } });
     assert.deepEqual((await trivet.get('sales/000000000002')).value, { n: 2 });
+  },
+  async 'Filter without an index'(run) {
+    const others = [{}, { packer: null }, { packer: 'bob' }, { labels: [] }];
+    await Promise.all(others.map((more, i) => trivet.put(`sales/g${i}`, { labels: ['gift'], ...more })));
+    assert.equal(await run({}, 'unpacked'), 2);
+  },
+  async 'Add a field'(run) {
+    await Promise.all([{ plan: 'pro' }, {}].map((user, i) => trivet.put(`users/plan${i}`, user)));
+    await run({});
+    assert.deepEqual(await valuesOf('users/plan'), [{ plan: 'pro' }, { plan: 'free' }]);
   },
   async 'Fetch the next page'(run) {
     const fields = Object.entries({ '/customer': 'text', '/status': 'text', '/created': 'time' });
