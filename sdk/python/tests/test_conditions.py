@@ -99,6 +99,7 @@ class ConditionsTest(unittest.TestCase):
             "touch": partial(client.touch, key),
             "txn": partial(client.txn, then=[self.write]),
             "list": partial(client.list, key),
+            "count": partial(client.count, key),
             "create_index": partial(client.create_index, key, prefix=key, fields=[{"field": "", "type": "decimal"}]),
             "query_page": partial(client.query_page, key),
             "query": lambda **options: list(client.query(key, **options)),

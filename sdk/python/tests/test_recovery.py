@@ -217,6 +217,7 @@ for file in files:
             arguments = {
                 "put": [key, 2],
                 "patch": [key, {"m": 1}],
+                "patch_all": [key, {"m": 1}],
                 "update": [key, str],
                 "enqueue": [key, 1],
                 "get_many": [[key]],

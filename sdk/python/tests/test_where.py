@@ -32,6 +32,15 @@ class WhereTest(unittest.TestCase):
                 found = [item.key for item in self.client.list(self.prefix, where=[condition])]
                 self.assertEqual(found, [self.prefix + "a"], condition)
 
+    def test_a_count_covers_the_keys_or_the_matches_under_its_prefix(self) -> None:
+        self.fill(5)
+        self.client.put(self.name, {"n": 9})
+        self.assertEqual(self.client.count(self.prefix), 5)
+        for where, expected in ([], 5), ([("/n", ">", 2)], 2), ([("/n", ">", 4)], 0):
+            self.assertEqual(self.client.count(self.prefix, where=where), expected)
+        self.assertEqual(self.calls[-1].examined, 5)
+        self.assertRaisesRegex(TypeError, "prefix is None", self.client.count, None)
+
     def test_a_naive_time_and_an_iterator_of_conditions_are_refused(self) -> None:
         with self.assertRaisesRegex(ValueError, "time zone"):
             self.client.delete_all(self.prefix, where=[("/at", "<", datetime(2030, 5, 1))])

@@ -39,6 +39,7 @@ class Client(BaseClient):
     get = blocking(Calls.get)
     get_many = blocking(Calls.get_many)
     get_bytes = blocking(Calls.get_bytes)
+    count = blocking(Calls.count)
     put = blocking(Calls.put)
     update = blocking(Calls.update)
     update_many = blocking(Calls.update_many)
