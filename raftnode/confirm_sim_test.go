@@ -9,6 +9,8 @@ import (
 
 	"trivet/internal/trivetpb"
 	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/readindex"
+	"trivet/store"
 )
 
 // A leader confirms its term either with the requesting follower's ack, or with a round.
@@ -24,31 +26,72 @@ func toldBy(n *Node) (ack, round uint64) {
 	return s.ConfirmedByAsker, s.Confirmations
 }
 
-// A follower's read needs a round only if its ack and the leader's are not a quorum.
-func TestSimFollowerReadNeedsNoConfirmationRoundWithUpToThreeVoters(t *testing.T) {
-	for _, members := range []int{2, 3, 4, 5} {
+// Once a follower is connected to the other voters, its read takes one round trip, and the leader runs no round.
+func TestSimFollowerReadNeedsNoConfirmationRound(t *testing.T) {
+	const oneWay = 5 * time.Millisecond
+	for _, members := range []int{2, 3, 4, 5, 7} {
 		runSim(t, members, nil, func(s *sim) {
 			leader := s.leader()
 			s.converge()
-			ack, round := toldBy(leader)
+			s.delayLinks(func(_, _ string) time.Duration { return oneWay })
 			for _, f := range s.followers() {
-				for range 3 {
-					v, err := simGet(f, "end", time.Second)
-					require.NoError(t, err)
-					require.Equal(t, "end", v)
+				for range 10 { // it connects, and learns how long a round takes
+					s.read(f)
 				}
+				time.Sleep(10 * oneWay) // virtual
+				ack, round := toldBy(leader)
+				for range 3 {
+					require.Less(t, s.read(f), 3*oneWay, "%d members", members)
+				}
+				w, r := toldBy(leader)
+				require.Equal(t, ack+3, w, "%d members", members)
+				require.Equal(t, round, r, "%d members", members)
 			}
-			reads := uint64(3 * (members - 1))
-			if members <= 3 {
-				ack += reads
-			} else {
-				round += reads
-			}
-			w, r := toldBy(leader)
-			require.Equal(t, ack, w, "%d members", members)
-			require.Equal(t, round, r, "%d members", members)
 		})
 	}
+}
+
+// A follower that reaches only the leader waits for its voters once, and then asks for a round at once.
+func TestSimFollowerThatReachesOnlyTheLeaderServesReads(t *testing.T) {
+	runSim(t, 5, nil, func(s *sim) {
+		leader, f := s.leader(), s.followers()[0]
+		s.converge()
+		for range 3 {
+			s.read(f)
+		}
+		s.net.Set(s.ids, func(from, to string) bool {
+			return (from == f.ID() || to == f.ID()) && from != leader.ID() && to != leader.ID()
+		})
+		require.Less(t, s.read(f), 2*readindex.MinPollWait)
+		for range 100 {
+			require.Less(t, s.read(f), readindex.MinPollWait)
+			time.Sleep(100 * time.Millisecond) // virtual
+		}
+		s.heal()
+		for range 50 {
+			s.read(f)
+			time.Sleep(100 * time.Millisecond) // virtual
+		}
+		_, before := toldBy(leader)
+		s.read(f)
+		_, after := toldBy(leader)
+		require.Equal(t, before, after, "it gathers acks again")
+	})
+}
+
+// Members of release 0.11 do not know that a follower can gather acks.
+func TestSimFollowerGathersNoAcksBelowItsFeatureLevel(t *testing.T) {
+	hold := func(c *Config) { c.firstLevel, c.HoldLevel = store.LevelGather-1, store.LevelGather-1 }
+	runSim(t, 5, hold, func(s *sim) {
+		leader := s.leader()
+		s.converge()
+		before, _ := toldBy(leader)
+		for range 5 {
+			s.read(s.followers()[0])
+		}
+		after, _ := toldBy(leader)
+		require.Equal(t, before, after)
+	})
 }
 
 // An ack counts only with the member ID, term and incarnation that the leader expects.

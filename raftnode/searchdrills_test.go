@@ -20,6 +20,7 @@ var drills = map[string]func(*search){
 	"absent member":         (*search).drillAbsentMember,
 	"interrupted removal":   (*search).drillInterruptedRemoval,
 	"interrupted promotion": (*search).drillInterruptedPromotion,
+	"minority read":         (*search).drillMinorityRead,
 	"rolling replacement":   (*search).drillRollingReplacement,
 }
 

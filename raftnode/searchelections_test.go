@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// probeElections writes at each new leader, and then reads at once at the previous one, and at any other member that
-// still believes that it leads. It starts these probes in the group until stop is called.
+// probeElections writes at each new leader, and then reads at once at the previous one, at those that still follow it,
+// and at any other member that still believes that it leads. It starts these probes in the group until stop is called.
 func (r *search) probeElections(probes *sync.WaitGroup) (stop func()) {
 	set := func(f func(string)) {
 		r.mu.Lock()
@@ -34,7 +34,7 @@ func (r *search) probeElection(id, deposed string) {
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	for _, n := range r.up() {
-		if n != leader && (n.ID() == deposed || n.leads() != 0) {
+		if n != leader && (n.ID() == deposed || n.leaderID() == deposed || n.leads() != 0) {
 			reads.Go(func() { r.checkReadIncludes(n, written.Revision) })
 		}
 	}

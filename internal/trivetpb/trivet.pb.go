@@ -11341,7 +11341,9 @@ type ReadIndexRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// term is the requester's term, read after all the reads in this request started, so it replaces
 	// a ConfirmRequest.
-	Term          uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// voters, unless 0, is a digest of the requester's voters, whose acks it gathers itself. From level 14.
+	Voters        uint64 `protobuf:"fixed64,2,opt,name=voters,proto3" json:"voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11383,6 +11385,13 @@ func (x *ReadIndexRequest) GetTerm() uint64 {
 	return 0
 }
 
+func (x *ReadIndexRequest) GetVoters() uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
 type ReadIndexReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -11390,8 +11399,11 @@ type ReadIndexReply struct {
 	// problem is set if the member is not the leader or could not confirm its leadership.
 	Problem *Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// unix_ms and latest_unix_ms are as in Entry.
-	UnixMs        uint64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
-	LatestUnixMs  uint64 `protobuf:"varint,5,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
+	UnixMs       uint64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	LatestUnixMs uint64 `protobuf:"varint,5,opt,name=latest_unix_ms,json=latestUnixMs,proto3" json:"latest_unix_ms,omitempty"`
+	// needs_acks is set if only the leader and the requester have confirmed the term. The index then holds only together
+	// with the acks that the requester gathers.
+	NeedsAcks     bool `protobuf:"varint,6,opt,name=needs_acks,json=needsAcks,proto3" json:"needs_acks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11459,6 +11471,13 @@ func (x *ReadIndexReply) GetLatestUnixMs() uint64 {
 		return x.LatestUnixMs
 	}
 	return 0
+}
+
+func (x *ReadIndexReply) GetNeedsAcks() bool {
+	if x != nil {
+		return x.NeedsAcks
+	}
+	return false
 }
 
 // ConfirmRequest asks a voter whether term is still its current one.
@@ -13969,15 +13988,18 @@ const file_trivet_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x11.trivet.v1.ResultR\aresults\x12,\n" +
 	"\aproblem\x18\x02 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"&\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\">\n" +
 	"\x10ReadIndexRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"\xa7\x01\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06voters\x18\x02 \x01(\x06R\x06voters\"\xc6\x01\n" +
 	"\x0eReadIndexReply\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12,\n" +
 	"\aproblem\x18\x03 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12\x17\n" +
 	"\aunix_ms\x18\x04 \x01(\x04R\x06unixMs\x12$\n" +
-	"\x0elatest_unix_ms\x18\x05 \x01(\x04R\flatestUnixMs\"$\n" +
+	"\x0elatest_unix_ms\x18\x05 \x01(\x04R\flatestUnixMs\x12\x1d\n" +
+	"\n" +
+	"needs_acks\x18\x06 \x01(\bR\tneedsAcks\"$\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"\"\n" +
 	"\fConfirmReply\x12\x12\n" +

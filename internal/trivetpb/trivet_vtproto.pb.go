@@ -10442,6 +10442,12 @@ func (m *ReadIndexRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Voters != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Voters))
+		i--
+		dAtA[i] = 0x11
+	}
 	if m.Term != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Term))
 		i--
@@ -10479,6 +10485,16 @@ func (m *ReadIndexReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.NeedsAcks {
+		i--
+		if m.NeedsAcks {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
 	}
 	if m.LatestUnixMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LatestUnixMs))
@@ -16329,6 +16345,9 @@ func (m *ReadIndexRequest) SizeVT() (n int) {
 	if m.Term != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Term))
 	}
+	if m.Voters != 0 {
+		n += 9
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -16354,6 +16373,9 @@ func (m *ReadIndexReply) SizeVT() (n int) {
 	}
 	if m.LatestUnixMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LatestUnixMs))
+	}
+	if m.NeedsAcks {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -41492,6 +41514,16 @@ func (m *ReadIndexRequest) unmarshalVT(dAtA []byte, depth int) error {
 					break
 				}
 			}
+		case 2:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Voters", wireType)
+			}
+			m.Voters = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Voters = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -41662,6 +41694,26 @@ func (m *ReadIndexReply) unmarshalVT(dAtA []byte, depth int) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NeedsAcks", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.NeedsAcks = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -268,6 +268,9 @@ func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Response
 	return call, err == nil || errors.Is(err, ErrPeerLost)
 }
 
+// Connect starts to connect to a member, unless it is connected or a dial has just failed. It does not wait.
+func (p *Clients) Connect(id string) { _, _ = p.client(id).open(canceledCtx) }
+
 func (p *Clients) client(id string) *client {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -4,13 +4,13 @@
 //
 // The leader returns its commit index once it has proven that no later leader had been elected when the reads
 // began. Each read then waits until that index is applied locally. A follower sends one request for all waiting
-// reads, and its own ack with it.
+// reads, and its own ack with it. With four or more voters, it gathers the other acks at the same time.
 //
 // # Invariants
 //
 //  1. A read uses only a round that began after the read did (rounds.go).
 //  2. A round succeeds only with acks from a quorum of voters, and only after the term-start entry is applied.
-//     confirm.go has the proof.
+//     confirm.go and gather.go have the proof.
 //  3. The age of a proof counts from the request, not from the response (await.go).
 //  4. Raft is told of a commit only with a message that the leader could have sent (commits.go).
 //

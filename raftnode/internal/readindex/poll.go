@@ -10,7 +10,7 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// poll chooses which voters a leader asks in a round (confirm), and how long it waits for them. Each message
+// poll chooses which voters a member asks in a round (confirm, gather), and how long it waits for them. Each message
 // costs CPU at both ends, so a round asks only as many as a quorum needs. Voters that acked the last round come
 // first, fastest first, and those that failed or were late come last. A hung voter thus delays only one round.
 // Occasionally a round asks all voters, to discover those that have recovered or become faster.
@@ -52,9 +52,9 @@ const (
 	MinPollWait = 2 * time.Millisecond
 )
 
-// begin starts a round with the voters of conf. It returns this member's own ack, 1 if it is a voter and
-// otherwise 0, and the number of voters.
-func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
+// begin starts a round with the voters of conf. It leaves out the members whose acks need no request, and returns how
+// many of those are voters, and the number of all voters.
+func (p *poll) begin(conf raft.Configuration, unasked ...string) (own, voters int) {
 	p.responses = 0
 	for _, v := range p.order {
 		v.state, v.call = voterGone, peer.Call{}
@@ -64,8 +64,8 @@ func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
 			continue
 		}
 		voters++
-		if string(s.ID) == self {
-			own = 1
+		if slices.Contains(unasked, string(s.ID)) {
+			own++
 		} else if v := p.find(string(s.ID)); v != nil {
 			v.state = voterIdle
 		} else {
@@ -133,6 +133,19 @@ func (p *poll) open() int {
 	}
 	return n
 }
+
+// awaited returns the number of voters that were asked and have yet to respond.
+func (p *poll) awaited() (n int) {
+	for _, v := range p.order {
+		if v.state == voterAsked || v.state == voterLate {
+			n++
+		}
+	}
+	return n
+}
+
+// missedLastRound reports whether a voter failed or was late in the previous round.
+func (p *poll) missedLastRound(v *voter) bool { return v.place >= len(p.order)+2 }
 
 // took adds a round's duration to the average.
 func (p *poll) took(d time.Duration) {

@@ -163,6 +163,9 @@ const (
 	// history out.
 	Backlog = 14
 
+	// Gather is the first level at which a follower gathers the acks for its reads. No result of a command depends on it.
+	Gather = 14
+
 	// Steps lets a transaction write a key repeatedly (store/keys_steps.go), and adds the operation require.
 	Steps = 14
 )
