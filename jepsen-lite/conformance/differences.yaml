@@ -36,6 +36,14 @@ go-list-revision:
   reason: >-
     Go reads all pages of a listing at the revision of the first, unless it has the option After. The other clients read
     each page at the current revision, unless the listing names one, so that a slow loop never fails with compacted.
+go-revision-of-a-retry:
+  clients: [go]
+  reason: >-
+    Go names the revision once for all attempts of a bounded read. If one of them finds a successor cluster with a lower
+    revision, that read times out, and the next succeeds. A recovery raises the revision, so this needs a wrong clock.
+go-bounded-listing-in-a-transaction:
+  clients: [go]
+  reason: Tx.List shares the type of its options with Client.List, and accepts MaxStaleness. The commit still checks each page.
 go-last-option:
   clients: [go]
   reason: Go's options are ordered, so the last one that sets an expiry wins. Named arguments have no order.

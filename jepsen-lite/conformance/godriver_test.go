@@ -125,7 +125,7 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		for _, key := range c.Args[0].([]any) {
 			txn.Then(client.OpGet(key.(string)))
 		}
-		read, err := txn.Commit(ctx)
+		read, err := txn.Commit(ctx, options[client.TxnOption](d, c.Options)...)
 		items := make([]any, len(read.Results))
 		for i, result := range read.Results {
 			if result.Get.Found {
@@ -134,7 +134,7 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 		}
 		return items, err
 	case "get_bytes":
-		item, err := on.Get(ctx, c.text(0))
+		item, err := on.Get(ctx, c.text(0), options[client.GetOption](d, c.Options)...)
 		if err != nil {
 			return found(item, err)
 		}
@@ -178,9 +178,9 @@ func (d *goDriver) onClient(ctx context.Context, on *client.Client, c call) (any
 	case "delete_all":
 		return on.DeleteAll(ctx, c.text(0), options[client.BulkOption](d, c.Options)...)
 	case "query":
-		return collect(on.Query(ctx, c.text(0), queryOf(c.Options)))
+		return collect(on.Query(ctx, c.text(0), queryOf(c.Options), d.freshness(c.Options)...))
 	case "query_page":
-		return pageOf(on.QueryPage(ctx, c.text(0), queryOf(c.Options)))
+		return pageOf(on.QueryPage(ctx, c.text(0), queryOf(c.Options), d.freshness(c.Options)...))
 	case "create_index":
 		_, err := on.CreateIndex(ctx, c.text(0), indexOf(c.Options))
 		return nil, err

@@ -48,6 +48,14 @@ func options[Option any](d *goDriver, fields object, handled ...string) (list []
 	return list
 }
 
+// freshness returns the option max_staleness of a query, if it has one.
+func (d *goDriver) freshness(fields object) []client.Freshness {
+	if value, ok := fields["max_staleness"]; ok {
+		return []client.Freshness{d.option("max_staleness", value).(client.Freshness)}
+	}
+	return nil
+}
+
 func (d *goDriver) option(name string, value any) any {
 	switch name {
 	case "ttl":
@@ -75,6 +83,8 @@ func (d *goDriver) option(name string, value any) any {
 		return client.After(value.(string))
 	case "revision":
 		return client.AtRevision(uint64Of(value))
+	case "max_staleness":
+		return client.MaxStaleness(seconds(value))
 	case "delay":
 		return client.Delay(seconds(value))
 	case "run_at":
@@ -177,6 +187,7 @@ func queryOf(fields object) (q client.Query) {
 		Reverse, Count bool
 		Limit, Offset  int
 		Timeout, Where any
+		MaxStaleness   any `json:"max_staleness"`
 	}
 	must(decodeStrictly(fields, &given))
 	if where, ok := fields["where"]; ok {

@@ -194,6 +194,20 @@
     # A page also ends once it has 4 MiB.
     - {query_page: [$id], with: {where: [[/m, ">", 0]]}, returns: {items: !length [!between [8, 18]], next: !match ..}}
 
+- rule: a count of a prefix covers all its keys, or all that meet the conditions
+  steps:
+    - {fill: [$id/, 1100]}
+    - {put: [$id/bytes, !bytes ff]}
+    - {put: [$id-outside, {n: 1050}]}
+    - {count: [$id/], returns: 1101}
+    - {count: [$id/], with: {where: []}, returns: 1101}
+    - {count: [$id/], with: {where: [[/n, ">", 0]]}, returns: 1099}
+    - {count: [$id/], with: {where: [[/n, ">=", 1000], [/n, "!=", 1001]]}, returns: 99}
+    - {count: [$id/], with: {where: [[/n, "<", 0]]}, returns: 0}
+    - {count: [$id/none/], returns: 0}
+    - {count: [$id/], with: {where: [[/n, like, a]]}, refused: like}
+    - {each: {where: [null, !undefined ""]}, count: [$id/], with: {where: $where}, refused: where, differs: go-types}
+
 - rule: a count covers all the matches of a filter, and does not share a request
   steps:
     - {fill: [$id/, 1100]}

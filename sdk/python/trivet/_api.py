@@ -26,7 +26,7 @@ from ._runtime import TICK, Runtime
 from ._session import MAX_RETAINED_BYTES, Session, Sessions, ends_session
 from ._transport import Transport
 from ._turns import Turns
-from ._values import BINARY, Duration, duration, escape, in_seconds
+from ._values import BINARY, Duration, duration, escape, in_seconds, staleness_ms
 
 Parameters = Mapping[str, str | int | bool | None]
 NO_BODY = object()
@@ -142,6 +142,7 @@ class Api:
         label: str = "",
         operation: Operation | None = None,
         paged: bool = False,
+        max_staleness: Duration | None = None,
     ) -> Response | dict[str, Any]:
         """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes.
 
@@ -156,7 +157,7 @@ class Api:
         gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
         call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting)
         call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
-        call.label = label
+        call.label, call.staleness_ms = label, 0 if max_staleness is None else staleness_ms(max_staleness)
         if body is not NO_BODY:
             call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
         self.hooks.trace(call)

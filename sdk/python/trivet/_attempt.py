@@ -52,6 +52,7 @@ class Call:
     unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
     label: str = ""  # its name for the hook `on_call`, instead of that of its route
     batch: Batched | None = None  # supplies the body of each attempt, at the moment when it is sent
+    staleness_ms: int = 0  # if it is positive, the call is a bounded read
     doubt: bool = False  # an earlier request with its identity may have applied it
     failed_attempts: int = 0  # once it has ended: those that were retried or left unanswered
 
@@ -182,6 +183,9 @@ class Attempt:
         headers.update(call.headers)
         lines = "\r\n".join(map(": ".join, headers.items()))
         target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={round(call.commit_timeout * 1000)}ms"
+        if call.staleness_ms:  # each attempt names the revision anew, because an earlier one may have found a successor cluster
+            target += "&" if "?" in target else "?"
+            target += f"consistency=bounded&max_staleness={call.staleness_ms}ms&min_revision={endpoint.timeline.revision}"
         response = new_response(call.method)
         # A member refuses a body that is too large without reading it, so its response can come first.
         try:

@@ -31,7 +31,7 @@ class Batcher:
 
     def __init__(self, runtime: Runtime[Any], decode: Callable[[bytes], Any], send: Send, pending: set[object]) -> None:
         self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
-        self._open: dict[Gate, _Sender] = {}
+        self._open: dict[tuple[Gate, int], _Sender] = {}  # by staleness too, which applies to a whole request
         self._limit = MAX_CALLS
 
     def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
@@ -50,7 +50,7 @@ class Batcher:
 
     async def send_now(self, entries: list[Entry], gate: Gate) -> None:
         """Sends the calls of one caller in a batch of their own. Those without a result or a problem must then be sent alone."""
-        sender = _Sender(self, gate, Batch(monotonic(), self._decode))
+        sender = _Sender(self, gate, 0, Batch(monotonic(), self._decode))
         for entry in entries:
             sender.batch.join(entry)
         try:
@@ -60,7 +60,8 @@ class Batcher:
 
     async def submit(self, entry: Entry, gate: Gate) -> dict[str, Any] | None:
         """Returns the call's result, or None if it must be sent alone."""
-        ticket, sender = entry.ticket, self._open.get(gate)
+        ticket, staleness_ms = entry.ticket, entry.call.staleness_ms
+        sender = self._open.get((gate, staleness_ms))
         if sender and (sender.batch.places >= self._limit or sender.batch.bytes + len(entry.operation) > MAX_BYTES):
             sender = None
         bell = None
@@ -68,9 +69,9 @@ class Batcher:
             if sender:
                 entry.bell = bell = self._runtime.bell(ticket.timeout)
             if not (sender and sender.batch.join(entry)):
-                sender = _Sender(self, gate, Batch(ticket.began, self._decode))
+                sender = _Sender(self, gate, staleness_ms, Batch(ticket.began, self._decode))
                 sender.batch.join(entry)
-                self._open[gate] = sender
+                self._open[gate, staleness_ms] = sender
                 try:
                     await self._runtime.end_turn()
                     if gate.has_room() and sender.batch.dissolve_if_single():
@@ -101,8 +102,8 @@ class Batcher:
 class _Sender:
     """Sends one batch, which takes one slot."""
 
-    def __init__(self, batcher: Batcher, gate: Gate, batch: Batch) -> None:
-        self._batcher, self._gate, self.batch = batcher, gate, batch
+    def __init__(self, batcher: Batcher, gate: Gate, staleness_ms: int, batch: Batch) -> None:
+        self._batcher, self._gate, self._staleness_ms, self.batch = batcher, gate, staleness_ms, batch
         self.ticket = Ticket(batch.began, 0)
         self.cancel: Callable[[], object] = lambda: None
 
@@ -129,7 +130,7 @@ class _Sender:
         call = Call(
             "POST", "/v1/batch?values=json", headers, entries[0].operation, write=first.write, lasting=first.lasting
         )
-        call.batch, call.stop, call.tick = batch, batch.stopped, self._gate.admit
+        call.batch, call.stop, call.tick, call.staleness_ms = batch, batch.stopped, self._gate.admit, self._staleness_ms
         if call.lasting:
             batcher._pending.add(ticket)
         response, sent, deadline = None, monotonic(), batch.deadline()
@@ -147,6 +148,6 @@ class _Sender:
         self._close()
 
     def _close(self) -> None:
-        if self._batcher._open.get(self._gate) is self:
-            self._batcher._open.pop(self._gate, None)
+        if self._batcher._open.get(key := (self._gate, self._staleness_ms)) is self:
+            self._batcher._open.pop(key, None)
         self.batch.disband()

@@ -23,9 +23,11 @@ _WORK_TIMES = ("visibility", "job_timeout", "grace", "backoff", "max_backoff")
 class Client(BaseClient):
     """A client of a Trivet cluster. Threads may share it, and it survives a fork.
 
-    Reads are linearizable, and each write is applied at most once. Settings that are left out come from the environment variables
-    of the CLI. `timeout` limits a call, including its retries. A write with a `guard` is applied only while that lock is held, and
-    one with `if_revision` only if the key has that `mod_revision`. With `decimals`, fractions are read as `Decimal` instead of `float`.
+    Reads are linearizable unless they have a `max_staleness`, and each write is applied at most once.
+
+    Settings that are left out come from the environment variables of the CLI. `timeout` limits a call, including its retries.
+    A write with a `guard` is applied only while that lock is held, and one with `if_revision` only if the key has that
+    `mod_revision`. With `decimals`, fractions are read as `Decimal` instead of `float`.
     A `guard` may also be the value of a pool's `Trivet-Owner` header. For 10 minutes, a write that is repeated with the same
     `idempotency_key` returns its first result, in any process whose token has the same name. Calls raise `TrivetError`.
 
@@ -79,13 +81,14 @@ class Client(BaseClient):
         reverse: bool = False,
         limit: int | None = None,
         revision: int | None = None,
+        max_staleness: Duration | None = None,
         timeout: Duration | None = None,
     ) -> Iterator[Item]:
         """Iterates over the keys with a prefix, in byte order. Each page reads the current state, or that of `revision`.
 
         With `where`, such as `[("/stock", ">", 0)]`, it yields only the documents that meet all the conditions.
         """
-        return iter(of_prefix(self, prefix, where, after, reverse, limit, revision, timeout))
+        return iter(of_prefix(self, prefix, where, after, reverse, limit, revision, max_staleness, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
         """Iterates over an index's matches, with the conditions of `query_page`. Each page reads the current state."""
@@ -171,10 +174,11 @@ class AsyncClient(Calls):
         reverse: bool = False,
         limit: int | None = None,
         revision: int | None = None,
+        max_staleness: Duration | None = None,
         timeout: Duration | None = None,
     ) -> AsyncIterator[Item]:
         """Like `Client.list`."""
-        return aiter(of_prefix(self, prefix, where, after, reverse, limit, revision, timeout))
+        return aiter(of_prefix(self, prefix, where, after, reverse, limit, revision, max_staleness, timeout))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> AsyncIterator[Item]:
         """Like `Client.query`."""

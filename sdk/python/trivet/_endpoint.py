@@ -37,7 +37,7 @@ class Endpoint:
         self.tls = config.tls if parts.scheme == "https" else None
         self.host, self._port = (parts.hostname or "").encode("idna").decode(), parts.port or (443 if self.tls else 80)
         self.authority = (f"[{self.host}]" if ":" in self.host else self.host) + (f":{parts.port}" if parts.port else "")
-        self.schemeless, self._config = url in config.schemeless, config
+        self.schemeless, self.timeline, self._config = url in config.schemeless, config.timeline, config
         # The ID of the cluster that last responded here, or empty if it is used without one. A sole endpoint needs no probe.
         self.cluster = b"" if len(config.endpoints) == 1 else None
         self.heard = -math.inf  # when it last served a call
@@ -57,16 +57,17 @@ class Endpoint:
     @property
     def admitted(self) -> bool:
         """Whether it gets calls without a probe. A response from another cluster would come too late to keep a write out of it."""
-        return self.cluster in (b"", self._config.timeline.id)
+        return self.cluster in (b"", self.timeline.id)
 
     def identify(self, response: Response) -> str | None:
         """Learns from a response which cluster is here. Returns an explanation if it is the wrong one."""
-        timeline = self._config.timeline
-        if not (cluster := response.headers.get(b"trivet-cluster")):
+        timeline, cluster = self.timeline, response.headers.get(b"trivet-cluster")
+        accepted = timeline.accepts(cluster, response.headers)
+        if not cluster:
             if self.cluster is None and response.status < 500:  # a proxy may hide the header, or answer probes itself
                 self.cluster = b""
             return None
-        accepted, self.cluster = timeline.accepts(cluster, response.headers), cluster
+        self.cluster = cluster
         return None if accepted else (
             f"the member at {self.authority} belongs to cluster {cluster.decode(errors='replace')}, which was not recovered or restored from "
             f"this client's cluster {timeline.id.decode(errors='replace')}: check the endpoints, or open a new client to use that cluster"

@@ -52,6 +52,7 @@ def of_prefix(
     reverse: bool,
     limit: int | None,
     revision: int | None,
+    max_staleness: Duration | None,
     timeout: Duration | None,
 ) -> Pages:
     if prefix is None:
@@ -66,7 +67,7 @@ def of_prefix(
         # A plain first page is also a range, which can share a batch.
         if prefix and after is None and revision is None and not (reverse or conditions or client._checking):
             options = {**options, "operation": ("range", {})}
-        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **selection}, paged=True, **options))
+        page = client._checked(await client._api.json("GET", "/v1/kv", {**query, **selection}, paged=True, max_staleness=max_staleness, **options))
         return [item_of(raw) for raw in page["items"]], last_examined(page)
 
     return Pages(fetch, after, limit)

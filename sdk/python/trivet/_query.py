@@ -52,10 +52,13 @@ class Query:
         reverse: bool = False,
         offset: int | None = None,
         count: bool = False,
+        max_staleness: Duration | None = None,
         timeout: Duration | None = None,
     ) -> None:
         check_naturals(offset=offset)
-        self._reader, self._index, self._timeout = reader, index, timeout
+        if reader._checking and max_staleness is not None:
+            raise TypeError("the reads of a transaction take no max_staleness")
+        self._reader, self._index, self._max_staleness, self._timeout = reader, index, max_staleness, timeout
         self._path = f"/v1/indexes/{escape_name('index', index)}/query"
         bounds = present(start=start, start_after=start_after, end=end, end_at=end_at)
         times = time_positions(equal, in_, list(bounds.values()))
@@ -68,7 +71,12 @@ class Query:
         """Returns the member's page. With a filter, it may be short or empty, and still have a `next`."""
         reader, body = self._reader, self._body | self._first_only | present(after=after, limit=limit)
         options = await reader._begin_page(self._timeout if timeout is None else timeout)
-        options |= {"operation": ("query", {"index": self._index}), "repeatable": True, "paged": True}
+        options |= {
+            "operation": ("query", {"index": self._index}),
+            "repeatable": True,
+            "paged": True,
+            "max_staleness": self._max_staleness,
+        }
         page = await reader._api.json("POST", self._path, {"values": "json"}, body, **options)
         self._first_only = {}
         return reader._checked(page)

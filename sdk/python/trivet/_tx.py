@@ -203,7 +203,7 @@ class BaseTx:
         timeout: Duration | None,
     ) -> Pages:
         reader = _CheckedReader(self._state, prefix, {"after": after, "reverse": reverse, "limit": limit}, listing=True)
-        return of_prefix(reader, prefix, where, after, reverse, limit, None, timeout).within(self._state.guarded)
+        return of_prefix(reader, prefix, where, after, reverse, limit, None, None, timeout).within(self._state.guarded)
 
     def _query(self, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
         with self._state.guarded():

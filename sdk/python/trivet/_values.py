@@ -131,6 +131,13 @@ def duration(time: Duration | None, name: str = "ttl") -> str | None:
     return f"{math.ceil(length * 1000)}ms"
 
 
+def staleness_ms(max_staleness: Duration) -> int:
+    """Rounds down, so that a read is never staler than its caller allows. Less than a millisecond makes it linearizable."""
+    if not 0 < (length := in_seconds(max_staleness, "max_staleness")) < math.inf:
+        raise ValueError("max_staleness must be positive and finite: for a linearizable read, omit it")
+    return int(length * 1000)
+
+
 def operations(ops: Objects) -> list[object]:
     """Checks the conditions in a transaction's operations, and converts their durations. The member checks everything else."""
     require_nested_values({"then": (ops := list(ops))})

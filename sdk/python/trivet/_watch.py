@@ -93,7 +93,9 @@ class _BaseWatch:
         if not (stream := self._stream):
             await self._connect()
         elif stream.lines:
-            return self._apply(stream.lines.popleft())
+            if update := self._apply(stream.lines.popleft()):
+                self._api.config.timeline.saw(stream.response.headers.get(b"trivet-cluster"), update.revision)
+            return update
         elif not await self._receive(stream):
             self._disconnect()
         return None
