@@ -13,7 +13,7 @@ import { lock, withLock } from './lock.js';
 import { OnceRecord } from './once.js';
 import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { refuseOutsideWrites } from './outside-writes.js';
-import { list, matches, partialPage, queryPage } from './pages.js';
+import { count, list, matches, partialPage, queryPage } from './pages.js';
 import { request } from './request.js';
 import { now, pause } from './time.js';
 import { transact, withSubject } from './transaction.js';
@@ -287,6 +287,16 @@ export class Trivet {
    */
   list(prefix, options = {}) {
     return list(this.#api, prefix, options);
+  }
+
+  /**
+   * Returns the number of keys with a prefix, at one revision. With `where`, the member reads all their documents.
+   * @param {string} prefix
+   * @param {t.CountOptions} [options]
+   * @returns {Promise<number>}
+   */
+  async count(prefix, options = {}) {
+    return count(this.#api, prefix, options);
   }
 
   /**

@@ -36,8 +36,7 @@ const queryOptions = [
  * @type {<T>(api: Api, prefix: string, options: t.ListOptions, onCheck?: OnCheck, limited?: <O extends t.CallOptions>(options: O) => O) => AsyncGenerator<t.Item<T>, void, undefined>}
  */
 export async function* list(api, prefix, options, onCheck, limited) {
-  if (prefix === undefined || prefix === null)
-    throw new TypeError(`the prefix is ${prefix}: to list every key, pass ''`);
+  requirePrefix(prefix);
   const shared = common(options, 'where', 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
   const conditions = encodeWhere(options.where);
   const { revision, reverse, after } = withoutNulls(options);
@@ -53,6 +52,30 @@ export async function* list(api, prefix, options, onCheck, limited) {
     [limit, position] = [limit - page.items.length, positionAfter(page)];
   }
 }
+
+/** @param {string} prefix */
+function requirePrefix(prefix) {
+  if (prefix === undefined || prefix === null) throw new TypeError(`the prefix is ${prefix}: for every key, pass ''`);
+}
+
+/** @type {(api: Api, prefix: string, options: t.CountOptions) => Promise<number>} */
+export async function count(api, prefix, options) {
+  requirePrefix(prefix);
+  const limits = common(options, 'where');
+  const conditions = encodeWhere(options.where);
+  const scan = conditions && { where: stringify(conditions), timeout: scanTimeout(api, limits.timeout) };
+  const query = { prefix, count_only: true, ...scan };
+  /** @type {{count: number}} */
+  const counted = await api.operate('GET', '/v1/kv', { ...limits, slow: Boolean(scan), query });
+  return counted.count;
+}
+
+/**
+ * A count with a filter scans in one request, which the member's default timeout must not cut short.
+ * @type {(api: Api, timeout?: number) => string | undefined}
+ */
+const scanTimeout = (api, timeout = api.transport.config.timeout) =>
+  duration(Math.min(Math.max(timeout, 1), longestScan));
 
 /** Sends one request of a listing. @type {(api: Api, query: NonNullable<ApiOptions['query']>, limits: ApiOptions) => Promise<Listed>} */
 export function listPage(api, query, limits) {
@@ -114,8 +137,7 @@ async function requestPage(api, index, query, onCheck) {
   const positional = { start_after: startAfter, end_at: endAt, times: timePositions(query) };
   const body = { ...positional, where: encodeWhere(where), check: onCheck && true, ...rest };
   body.limit &&= Math.min(body.limit, largestPage);
-  const timeout = milliseconds('timeout', given) ?? api.transport.config.timeout;
-  // A count with a filter scans in one request, which the member's default timeout must not cut short.
+  const timeout = milliseconds('timeout', given);
   const slow = Boolean(body.where && body.count);
   /** @type {RawPage & {check: string}} */
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
@@ -123,7 +145,7 @@ async function requestPage(api, index, query, onCheck) {
     subject: index,
     timeout,
     slow,
-    query: { values, timeout: slow ? duration(Math.min(Math.max(timeout, 1), longestScan)) : undefined },
+    query: { values, timeout: slow ? scanTimeout(api, timeout) : undefined },
     signal,
     body,
     repeatable: true,

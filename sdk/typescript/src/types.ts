@@ -169,6 +169,7 @@ export interface BulkOptions extends CallOptions {
   /** Omit it to change every key under the prefix. It must not be empty or undefined. */
   where?: Where;
 }
+export interface CountOptions extends CallOptions { where?: Where }
 export interface ListOptions extends CallOptions { where?: Where; after?: string; reverse?: boolean; limit?: number; revision?: number }
 export type JobName = { id: string; unique?: never } | { unique: string; id?: never };
 export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}

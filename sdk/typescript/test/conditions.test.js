@@ -93,6 +93,7 @@ const calls = {
   touch: [(o) => trivet.touch(key, o)],
   txn: [(o) => trivet.txn({ then: [write] }, o), (o) => trivet.txn({ then: [write], ...o })],
   list: [(o) => trivet.list(key, o).next()],
+  count: [(o) => trivet.count(key, o)],
   createIndex: [(o) => trivet.createIndex(key, index, o), (o) => trivet.createIndex(key, { ...index, ...o })],
   queryPage: [(o) => trivet.queryPage(key, o)],
   query: [(o) => trivet.query(key, o).next()],
@@ -126,6 +127,7 @@ test('every call refuses unknown options, and conditions without a value, before
   }
   for (const value of absent) {
     await assert.rejects(trivet.list(value).next(), /the prefix is/);
+    await assert.rejects(trivet.count(value), /the prefix is/);
     await assert.rejects(trivet.updateOnce({ prefix: value }, [key], assert.fail), /needs a prefix/);
   }
   await assert.rejects(trivet.add(key, null), /the delta is null/);

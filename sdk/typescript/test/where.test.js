@@ -22,10 +22,11 @@ test('onCall gets the number of examined documents, also from a batch', async ()
   calls.length = 0;
   await Promise.all([trivet.queryPage(name, { where }), trivet.queryPage(name, { where })]);
   await Array.fromAsync(trivet.list(prefix, { where }));
+  await trivet.count(prefix, { where });
   await trivet.get(prefix);
   assert.deepEqual(
     calls.map(({ op, examined }) => `${op} ${examined}`),
-    ['query 3', 'query 3', 'list 3', 'get undefined'],
+    ['query 3', 'query 3', 'list 3', 'list 3', 'get undefined'],
   );
 });
 
@@ -46,10 +47,12 @@ test("a count with conditions gives the member the call's timeout, up to the lon
   const sent = t.mock.method(Transport.prototype, 'send').mock;
   for (const timeout of ['30s', Infinity])
     await trivet.queryPage(name, { where: [['/n', '>', 0]], count: true, timeout });
+  await trivet.count(prefix, { where: [['/n', '>', 0]] });
   assert.deepEqual(
     sent.calls.map(({ arguments: [{ path, slow }] }) => [path.split('timeout=')[1], slow]),
     [
       ['30000ms', true],
+      ['60000ms', true],
       ['60000ms', true],
     ],
   );
