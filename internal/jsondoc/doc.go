@@ -1,5 +1,5 @@
 // Package jsondoc reads and edits JSON documents for the state machine: validation, JSON Pointers,
-// merge patches, and an order-preserving encoding of scalars.
+// merge patches, a fast search for one field, and an order-preserving encoding of scalars.
 //
 // All members must get the same results, whichever Go version built them, so the package does not use
 // encoding/json, time or Unicode tables. Its behavior is part of the state machine: it is frozen by

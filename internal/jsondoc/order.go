@@ -28,15 +28,15 @@ func AppendText(out, value []byte, fold bool) ([]byte, bool) {
 	if !fold && bytes.IndexByte(value, '\\') < 0 { // only an escape can produce a zero byte
 		return append(append(out, value[1:len(value)-1]...), TextEnd...), true
 	}
-	for _, c := range unquote(value) {
-		switch {
-		case c == 0:
-			out = append(out, 0, 0xff)
-		case fold && 'A' <= c && c <= 'Z':
-			out = append(out, c|0x20)
-		default:
-			out = append(out, c)
+	start := len(out)
+	out = AppendUnquoted(out, value)
+	for i := start; fold && i < len(out); i++ {
+		if 'A' <= out[i] && out[i] <= 'Z' {
+			out[i] |= 0x20
 		}
+	}
+	if text := out[start:]; bytes.IndexByte(text, 0) >= 0 {
+		out = append(out[:start], bytes.ReplaceAll(text, []byte{0}, []byte{0, 0xff})...)
 	}
 	return append(out, TextEnd...), true
 }
@@ -64,21 +64,33 @@ func AppendDecimal(out, value []byte) ([]byte, bool) {
 	}
 	mantissa, minus := bytes.CutPrefix(value, []byte("-"))
 	var exponent int64
-	if e := bytes.IndexAny(mantissa, "eE"); e >= 0 {
-		mantissa, exponent = mantissa[:e], parseExponent(mantissa[e+1:])
+	first, last, point := -1, -1, -1 // the first and last significant digits, and the decimal point
+	for i, c := range mantissa {
+		if c|0x20 == 'e' {
+			mantissa, exponent = mantissa[:i], parseExponent(mantissa[i+1:])
+			break
+		}
+		if c == '.' {
+			point = i
+		} else if c != '0' {
+			if last = i; first < 0 {
+				first = i
+			}
+		}
 	}
-	first := bytes.IndexAny(mantissa, "123456789")
 	if first < 0 {
 		return append(out, zero), true
 	}
-	point := bytes.IndexByte(mantissa, '.')
 	if point < 0 {
 		point = len(mantissa)
 	}
 	if exponent += int64(point - first); first < point {
 		exponent--
 	}
-	before, after, _ := bytes.Cut(bytes.TrimRight(mantissa[first:], "0."), []byte("."))
+	before, after := mantissa[first:last+1], []byte(nil)
+	if first < point && point < last {
+		before, after = mantissa[first:point], mantissa[point+1:last+1]
+	}
 	if len(before)+len(after) > MaxDigits || exponent < -MaxExponent || exponent > MaxExponent {
 		return out, false
 	}
