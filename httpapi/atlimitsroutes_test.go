@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -158,6 +159,10 @@ func (m *limitsMember) generators() (all []generator) {
 		fixed("GET /v1/kv", "/v1/kv?prefix="+prefix, "", forms[0])
 	}
 	fixed("GET /v1/kv", "/v1/kv?prefix=k/&delimiter=/&"+page)
+	mostConditions := arrayOf(store.MaxConditions, `{"field":"/m@","op":"in","json":`+arrayOf(store.MaxInValues, "1")+`}`)
+	for _, params := range []string{page, "count_only=true"} {
+		fixed("GET /v1/kv", "/v1/kv?"+params+"&where="+url.QueryEscape(mostConditions)).garbage = oneParsed
+	}
 
 	// Transactions and batches.
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[`+ranges+`]}`)
@@ -165,6 +170,8 @@ func (m *limitsMember) generators() (all []generator) {
 	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(request.MaxTxnOps, `{"op":"range","prefix":"k/","limit":200}`)+`}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"range","prefix":"large/"}]}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"if":[{"key":"wide","target":"field","field":"/m1","op":"==","json":1}]}`).garbage = oneParsed
+	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"delete","key":"a"}],"if":`+
+		arrayOf(store.MaxTxnInValues/store.MaxInValues, `{"key":"counter","where":[{"field":"","op":"in","json":`+arrayOf(store.MaxInValues, "@")+`}]}`)+`}`).garbage = 4 << 20 // the encoded values
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"put","key":"a","value":""},`+ranges+`]}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(request.MaxTxnOps, `{"op":"put","key":"txn/@","value":"`+strings.Repeat("v", 32_000)+`"}`)+`}`)
 	for _, accept := range []string{"", proto} {
@@ -275,6 +282,7 @@ func (m *limitsMember) generators() (all []generator) {
 	fixed("GET /v1/indexes/{index}/report", fmt.Sprint("/v1/indexes/docs/report?limit=", maxReportItems))
 	for _, accept := range []string{"", proto} {
 		fixed("POST /v1/indexes/{index}/query", "/v1/indexes/docs/query", `{"limit":10000,"count":true,"in":`+arrayOf(store.MaxInValues, "@")+`}`, accept)
+		fixed("POST /v1/indexes/{index}/query", "/v1/indexes/docs/query", `{"limit":10000,"count":true,"where":[{"field":"/none","op":"is_null"}]}`, accept)
 	}
 	fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(200, `{"op":"query","index":"docs","query":{"limit":1,"count":true}}`)+`}`)
 	fixed("DELETE /v1/indexes/{index}", "/v1/indexes/docs")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -99,9 +100,9 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{"POST", job + oneOf(r, "/ack", "/nack", "/extend"), `{"receipt":"` + n + `"}`},
 		oneOf(r, []string{"POST", job + "/retry", ""}, []string{"DELETE", job, ""}),
 		{"GET", "/v1/indexes/i/report", ""},
-		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`)},
+		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`, `{"count":true,"where":`+whereOf(isUsed)+`}`)},
 		oneOf(r, []string{"PUT", "/v1/indexes/i", priceIndex}, []string{"DELETE", "/v1/indexes/i", ""}),
-		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&delimiter=/&usage=true", "&revision="+revision), ""},
+		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&delimiter=/&usage=true", "&where="+url.QueryEscape(whereOf(isUsed)), "&revision="+revision), ""},
 		{"GET", "/v1/kv?start=own", "", "Accept: " + oneOf(r, media.NDJSON, media.Protobuf)},
 		{"DELETE", "/v1/kv?prefix=" + name, ""},
 		{"POST", "/v1/txn", "{" + forbiddenTxn(r, 2) + "}"},

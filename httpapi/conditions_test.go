@@ -16,7 +16,7 @@ import (
 )
 
 // conditionFields are the optional JSON fields that restrict when a write applies.
-var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged"}
+var conditionFields = []string{"if", "if_match", "if_none_match", "guard", "token", "min", "max", "unique", "unchanged", "where"}
 
 // otherFields lists the remaining optional fields of requests, under the reason why null can count as an omission.
 var otherFields = map[string][]string{
@@ -29,7 +29,7 @@ var otherFields = map[string][]string{
 	},
 	"it belongs to a read": {
 		"after", "check", "count", "count_only", "end_at", "equal", "in", "keys_only", "limit", "max_create_revision", "max_mod_revision",
-		"min_create_revision", "min_mod_revision", "offset", "order", "reverse", "revision", "sort", "start_after",
+		"min_create_revision", "min_mod_revision", "offset", "order", "reverse", "revision", "sort", "start_after", "times",
 	},
 	"the request does or grants less without it": {
 		"add", "admin", "certificate", "dead", "else", "join", "leases", "metrics", "prev", "refund", "replace", "rules", "then", "wait",
@@ -72,6 +72,9 @@ func TestAConditionThatIsNullOrEmptyIsRefused(t *testing.T) {
 					unclassified[c.field] = true
 				}
 				continue
+			}
+			if strings.Contains(c.with, `"query":{`) {
+				continue // a batch refuses such a query in its result, as TestAFilterThatIsNullIsRefused shows
 			}
 			found[c.field] = true
 			for _, nothing := range []string{`null`, `""`, `[]`, `{}`} {

@@ -179,7 +179,7 @@ func TestAFilterThatIsNullIsRefused(t *testing.T) {
 		require.Contains(t, body, "orders/1")
 	}
 	refused := []string{batch(`{"op":"range","prefix":null}`), d.do("POST", "/v1/txn", `{"then":[{"op":"range","prefix":null}]}`).body}
-	for _, q := range []string{`{"in":null}`, `{"equal":null}`, `{"equal":[null]}`, `{"prefix":null}`, `null`} {
+	for _, q := range []string{`{"in":null}`, `{"equal":null}`, `{"equal":[null]}`, `{"prefix":null}`, `{"where":null}`, `null`} {
 		refused = append(refused, query(q)...)
 	}
 	for _, body := range refused {

@@ -92,7 +92,16 @@ func countLines(c *call, v *store.View, rq *request.Range) (uint64, *trivetpb.Pr
 	if rq.Filter == nil {
 		return rq.Lines(v), nil
 	}
-	lines := countMatches(c, v, rq, uint64(rq.Limit))
+	lines := uint64(0)
+	rq.Filter.Proceed = c.proceed
+	rq.Walk(v, func(it store.Item, _ []byte) bool {
+		if !rq.Filter.Matches(it.Key, it.Value) {
+			return !rq.Filter.Abandoned()
+		}
+		lines++
+		return lines != uint64(rq.Limit)
+	})
+	c.noteExamined(rq.Filter.Examined())
 	return lines, rq.Filter.Problem()
 }
 

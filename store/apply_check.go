@@ -248,6 +248,11 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 			return tooLarge(l.MaxTxnOps, "the txns in the txn have %d compares and ops, and may have %d", n)
 		}
 	}
+	if depth == 1 && inValuesLeft(t, depth, MaxTxnInValues) < 0 {
+		p := trivetpb.Problemf(trivetpb.Code_TOO_LARGE, `the comparisons of the txn have more than %d values of "in" together`, MaxTxnInValues)
+		p.Limit = MaxTxnInValues
+		return p
+	}
 	for i, c := range t.If {
 		if p := cmp.Or(checkKeyOrRange(c.Key, c.Range), checkFieldCompare(c), checkObservation(c)); p != nil {
 			return trivetpb.Problemf(p.Code, "if[%d]: %s", i, p.Detail).Locate("if", i, c.Key)

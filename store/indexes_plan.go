@@ -165,7 +165,7 @@ func (x *index) narrowByName(q *IndexQuery) (n narrowing, _ *Filter, _ *trivetpb
 			continue
 		}
 		if filter == nil {
-			filter = &Filter{Proceed: q.Proceed}
+			filter = &Filter{Proceed: q.Proceed, valid: true} // only valid documents have entries
 		}
 		if p := x.addFilter(&filter.matcher, c); p != nil {
 			return n, nil, inCondition(p, i)

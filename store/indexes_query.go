@@ -161,14 +161,10 @@ func (v *View) countFiltered(x *index, plan queryPlan) (count, examined uint64) 
 	before := filter.examined
 	for _, s := range x.match(plan, indextree.Entry{}, false, nil).spans {
 		for s.left > 0 && !filter.abandoned {
-			s.warm(keyindex.WarmKeys, 1)
-			for range min(s.left, keyindex.WarmKeys) {
-				c := s.cursor.At(s.rank).Chain
-				if found := v.at(c); found != nil { // a stale entry has no version
-					count += cast.Bit(filter.Matches(c.Key(), found.Bytes()))
-				}
-				s.rank, s.left = s.rank+1, s.left-1
-			}
+			var room [keyindex.WarmKeys]*keyindex.Chain
+			chains := s.peek(room[:], 1)
+			count += v.countMatching(chains, filter)
+			s.rank, s.left = s.rank+len(chains), s.left-len(chains)
 		}
 	}
 	return count, filter.examined - before
@@ -302,11 +298,16 @@ func (s *entrySpan) load() {
 // warm prefetches the documents of up to n next entries, which are scattered over the heap.
 func (s *entrySpan) warm(n, step int) {
 	var chains [keyindex.WarmKeys]*keyindex.Chain
-	n = min(n, s.left, len(chains))
-	for i, cursor := 0, s.cursor; i < n; i++ {
+	keyindex.WarmValues(s.peek(chains[:min(n, len(chains))], step))
+}
+
+// peek fills chains with those of the next entries, and returns the part that it has filled.
+func (s *entrySpan) peek(chains []*keyindex.Chain, step int) []*keyindex.Chain {
+	chains = chains[:min(len(chains), s.left)]
+	for i, cursor := 0, s.cursor; i < len(chains); i++ {
 		chains[i] = cursor.At(s.rank + i*step).Chain
 	}
-	keyindex.WarmValues(chains[:n])
+	return chains
 }
 
 // match returns the entries of a plan that follow resume, which is the zero Entry for the first page.

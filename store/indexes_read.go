@@ -1,7 +1,9 @@
 package store
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"trivet/internal/jsondoc"
@@ -96,6 +98,15 @@ func (v *View) failureText(x *index) string {
 		}
 	}
 	return fmt.Sprintf("the build failed at key %q: %s; %s, then %s", x.cursor, why, correct, retry)
+}
+
+// holdsOnlyDocuments reports whether an index proves that every value in a range is a valid document.
+func (v *View) holdsOnlyDocuments(keys *trivetpb.KeyRange) bool {
+	return v.revision == v.stats.Revision && slices.ContainsFunc(v.indexes, func(x *index) bool {
+		indexed := PrefixRange(x.spec.Prefix)
+		return x.state == trivetpb.SnapshotIndex_READY && x.skipped == 0 && bytes.Compare(indexed.Start, keys.Start) <= 0 &&
+			(len(indexed.End) == 0 || len(keys.End) > 0 && bytes.Compare(keys.End, indexed.End) <= 0)
+	})
 }
 
 // currentIndex returns the named index. It fails if the View is at a past revision, because the entries match

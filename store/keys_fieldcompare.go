@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"trivet/internal/jsondoc"
@@ -108,23 +109,61 @@ func (r *reading) compareField(c *trivetpb.Compare) bool {
 	return m.Matches(v.Bytes()) != negated
 }
 
+// The limit and the work of the values of "in", which are encoded and sorted for validation and again for the
+// comparison. Both are part of the state machine and must never change.
+const (
+	// MaxTxnInValues is the maximum number of them in a transaction, including its nested ones.
+	MaxTxnInValues = 25_000
+	inValueWork    = 16
+)
+
 // chargeComparison charges for comparing a document of the given size, and reports whether the budget allows it.
 func (r *reading) chargeComparison(c *trivetpb.Compare, size int) bool {
 	parses, operandBytes := 1, 0
-	add := func(relation trivetpb.Compare_Relation, operand []byte) {
+	for relation, operand := range conditionOperands(c) {
 		operandBytes += len(operand)
 		parses += int(cast.Bit(relation == trivetpb.Compare_CONTAINS)) // it scans its array again
 	}
-	if usesConditions(c) {
-		add(c.Relation, c.Value)
-	}
-	for _, condition := range c.Where {
-		add(condition.Relation, condition.Value)
-	}
-	r.budget.charge(documentWork(size, parses, max(1, len(c.Where))) + uint64(operandBytes)*operandWork)
-	return r.budget.walk(uint64(size*parses) / parsedAsKey)
+	r.budget.charge(documentWork(size, parses, max(1, len(c.Where))) + uint64(inValuesOf(c))*inValueWork)
+	return r.budget.walk(uint64(size*parses+operandBytes) / parsedAsKey)
 }
 
-// operandWork is for each byte of a condition's operand. It assumes the worst case, an "in" with tiny values, which are
-// encoded and sorted for validation and again for the comparison. It is part of the state machine and must never change.
-const operandWork = 4
+// conditionOperands yields the relations and operands of a comparison that need levels.Conditions.
+func conditionOperands(c *trivetpb.Compare) iter.Seq2[trivetpb.Compare_Relation, []byte] {
+	return func(yield func(trivetpb.Compare_Relation, []byte) bool) {
+		if !usesConditions(c) || !yield(c.Relation, c.Value) {
+			return
+		}
+		for _, condition := range c.Where {
+			if !yield(condition.Relation, condition.Value) {
+				return
+			}
+		}
+	}
+}
+
+// inValuesOf counts the values of "in" in a comparison, which may be invalid.
+func inValuesOf(c *trivetpb.Compare) (total int) {
+	for relation, operand := range conditionOperands(c) {
+		if relation == trivetpb.Compare_IN {
+			n, _ := conditions.CountElements(operand)
+			total += n
+		}
+	}
+	return total
+}
+
+// inValuesLeft subtracts the values of "in" in a txn, at a nesting depth, from left. It stops once that is negative.
+func inValuesLeft(t *trivetpb.TxnOp, depth, left int) int {
+	for i := 0; i < len(t.If) && left >= 0; i++ {
+		left -= inValuesOf(t.If[i])
+	}
+	for _, ops := range [...][]*trivetpb.Op{t.Then, t.Else} {
+		for _, op := range ops {
+			if inner := op.GetTxn(); inner != nil && depth < MaxTxnDepth { // a deeper txn is refused, and may have nil messages
+				left = inValuesLeft(inner, depth+1, left)
+			}
+		}
+	}
+	return left
+}

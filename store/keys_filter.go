@@ -2,10 +2,13 @@ package store
 
 import (
 	"fmt"
+	"runtime"
 
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
+	"trivet/store/internal/cast"
 	"trivet/store/internal/conditions"
+	"trivet/store/internal/keyindex"
 )
 
 // MaxConditions is the maximum number of conditions in a where. It is part of the state machine and must never change.
@@ -26,7 +29,9 @@ type Filter struct {
 	// false, no document matches, and the read must end with Problem.
 	Proceed func() bool
 
-	matcher        conditions.Matcher
+	matcher conditions.Matcher
+	// valid is set if every value that the filter gets is a valid document.
+	valid          bool
 	examined       uint64
 	bytes, stepped int
 	abandoned      bool
@@ -36,6 +41,33 @@ type Filter struct {
 func NewFilter(where []*trivetpb.Condition) (*Filter, *trivetpb.Problem) {
 	f := new(Filter)
 	return f, addConditions(&f.matcher, where)
+}
+
+// CountMatches returns the number of documents in a range that meet a filter's conditions. The caller must check the
+// filter's Problem.
+func (v *View) CountMatches(keys *trivetpb.KeyRange, f *Filter) (n uint64) {
+	v.mustBeOpen()
+	defer runtime.KeepAlive(v)
+	f.valid = v.holdsOnlyDocuments(keys)
+	chains := make([]*keyindex.Chain, 0, keyindex.WarmKeys)
+	v.walk(keys, func(c *keyindex.Chain) bool {
+		if chains = append(chains, c); len(chains) == cap(chains) {
+			n, chains = n+v.countMatching(chains, f), chains[:0]
+		}
+		return !f.abandoned
+	})
+	return n + v.countMatching(chains, f)
+}
+
+// countMatching counts the matches among a few chains. They are scattered over the heap, so it prefetches them together.
+func (v *View) countMatching(chains []*keyindex.Chain, f *Filter) (n uint64) {
+	keyindex.WarmValues(chains)
+	for _, c := range chains {
+		if found := v.at(c); found != nil { // the key may be deleted, or its index entry stale
+			n += cast.Bit(f.Matches(c.Key(), found.Bytes()))
+		}
+	}
+	return n
 }
 
 // Matches reports whether the value of a key is a valid document that meets the conditions.
@@ -51,7 +83,7 @@ func (f *Filter) Matches(key string, value []byte) bool {
 	if len(value) > jsondoc.LargeBytes {
 		return f.matchesLarge(value)
 	}
-	return f.matcher.Matches(value)
+	return f.matcher.MatchesQuickly(value, f.valid)
 }
 
 // matchesLarge holds the memory for a large document only during its turn.
@@ -59,7 +91,7 @@ func (f *Filter) matchesLarge(value []byte) bool {
 	jsondoc.AwaitTurn(len(value))
 	defer jsondoc.EndTurn(len(value))
 	defer f.matcher.Shrink()
-	return f.matcher.Matches(value)
+	return f.matcher.MatchesQuickly(value, f.valid)
 }
 
 // Examined returns the number of documents that the filter has tested.

@@ -42,6 +42,7 @@ type test struct {
 	Type
 	name     string
 	field    jsondoc.Pointer
+	path     jsondoc.Path
 	relation trivetpb.Compare_Relation
 	// operands is sorted. It has one element unless the relation is IN or a test for null.
 	operands [][]byte
@@ -51,13 +52,16 @@ type test struct {
 // them, Add returns that operand and false.
 func (m *Matcher) Add(field string, t Type, relation trivetpb.Compare_Relation, operands [][]byte) (rejected []byte, ok bool) {
 	added := test{Type: t, name: field, relation: relation, operands: make([][]byte, len(operands))}
+	var encoded []byte // all operands, so that few allocations hold them
 	for i, operand := range operands {
 		if !m.document.Parse(operand) {
 			return operand, false
 		}
-		if added.operands[i], ok = t.Encode(nil, m.document.Get(nil)); !ok {
+		start := len(encoded)
+		if encoded, ok = t.Encode(encoded, m.document.Get(nil)); !ok {
 			return operand, false
 		}
+		added.operands[i] = encoded[start:]
 	}
 	if relation == trivetpb.Compare_PREFIX {
 		added.operands[0] = bytes.TrimSuffix(added.operands[0], []byte(jsondoc.TextEnd))
@@ -69,10 +73,7 @@ func (m *Matcher) Add(field string, t Type, relation trivetpb.Compare_Relation, 
 
 // Matches reports whether text is a valid document that meets all conditions.
 func (m *Matcher) Matches(text []byte) bool {
-	for ; m.prepared < len(m.tests); m.prepared++ {
-		t := &m.tests[m.prepared]
-		t.field, _ = jsondoc.ParsePointer(t.name)
-	}
+	m.prepare()
 	if !m.document.Parse(text) {
 		return false
 	}
@@ -82,6 +83,31 @@ func (m *Matcher) Matches(text []byte) bool {
 		}
 	}
 	return true
+}
+
+// MatchesQuickly has the result of Matches, and is faster for a scan of many documents: it parses a document only if its
+// fields meet the conditions, and not even then if the caller knows that it is valid.
+func (m *Matcher) MatchesQuickly(text []byte, valid bool) bool {
+	m.prepare()
+	for i := range m.tests {
+		t := &m.tests[i]
+		value, ok := m.document.Peek(text, t.path)
+		if !ok {
+			return m.Matches(text)
+		}
+		if !m.holds(t, value) {
+			return false // which is also the result for an invalid document, whose value may be wrong
+		}
+	}
+	return valid || m.document.Parse(text)
+}
+
+func (m *Matcher) prepare() {
+	for ; m.prepared < len(m.tests); m.prepared++ {
+		t := &m.tests[m.prepared]
+		t.field, _ = jsondoc.ParsePointer(t.name)
+		t.path = jsondoc.NewPath(t.field)
+	}
 }
 
 // Shrink releases the memory that a large document has needed.

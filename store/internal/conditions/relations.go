@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
@@ -58,7 +59,7 @@ var (
 // Operands returns the values with which a condition compares its field: the elements of the operand for IN, none for a
 // test for null, and otherwise the operand. It refuses nulls, and leaves the types of the values to [Matcher.Add].
 func Operands(c *trivetpb.Condition) ([][]byte, error) {
-	operand := bytes.Trim(c.Value, " \t\r\n")
+	operand := bytes.Trim(c.Value, space)
 	switch {
 	case TestsNull(c.Relation) && len(c.Value) > 0:
 		return nil, errOperand
@@ -70,18 +71,30 @@ func Operands(c *trivetpb.Condition) ([][]byte, error) {
 		return nil, errNotString
 	case c.Relation != trivetpb.Compare_IN:
 		return [][]byte{operand}, nil
-	case !bytes.HasPrefix(operand, []byte("[")) || !jsondoc.Valid(operand):
-		return nil, errNotArray
 	}
-	values := [][]byte{}
-	for value := range jsondoc.Elements(operand) {
-		if jsondoc.IsNull(value) {
-			return nil, errNull
-		}
-		if len(values) == MaxInValues {
-			return nil, errTooMany
-		}
-		values = append(values, value)
+	n, ok := CountElements(operand)
+	switch {
+	case !ok:
+		return nil, errNotArray
+	case n > MaxInValues:
+		return nil, errTooMany
+	}
+	values := slices.AppendSeq(make([][]byte, 0, n), jsondoc.Elements(operand))
+	if slices.ContainsFunc(values, jsondoc.IsNull) {
+		return nil, errNull
 	}
 	return values, nil
 }
+
+// CountElements returns the number of values in the operand of IN, and whether it is a valid array.
+func CountElements(operand []byte) (n int, ok bool) {
+	if operand = bytes.Trim(operand, space); !bytes.HasPrefix(operand, []byte("[")) || !jsondoc.Valid(operand) {
+		return 0, false
+	}
+	for range jsondoc.Elements(operand) {
+		n++
+	}
+	return n, true
+}
+
+const space = " \t\r\n"
