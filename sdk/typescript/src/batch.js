@@ -46,9 +46,13 @@ export class Batch {
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
 
-  /** @param {Lane} lane */
-  constructor(lane) {
+  /**
+   * @param {Lane} lane
+   * @param {number} maxStaleness that of all its calls, because it applies to a whole request
+   */
+  constructor(lane, maxStaleness) {
     this.#lane = lane;
+    this.maxStaleness = maxStaleness;
   }
 
   get size() {
@@ -97,6 +101,7 @@ export class Batch {
         ...(!sessions && this.size > 1 && { 'trivet-result-bytes': resultBytes }),
       },
       deadline: this.deadline,
+      maxStaleness: this.maxStaleness,
       signal: this.#emptied,
       attempted: () => this.#attempts++,
       exchange: () => this.#exchange(),

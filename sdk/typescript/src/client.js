@@ -11,7 +11,7 @@ import { every } from './every.js';
 import { guardOnError } from './hooks.js';
 import { lock, withLock } from './lock.js';
 import { OnceRecord } from './once.js';
-import { common, forWrite, refuseUnknown, withoutNulls } from './options.js';
+import { common, forRead, forWrite, refuseUnknown, withoutNulls } from './options.js';
 import { refuseOutsideWrites } from './outside-writes.js';
 import { count, list, matches, partialPage, queryPage } from './pages.js';
 import { request } from './request.js';
@@ -31,7 +31,7 @@ const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remai
 const timedItemOf = (raw) => Object.assign(/** @type {t.Item<never>} */ (itemOf(raw)), timeLeft(raw.remaining_ms));
 const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
 
-/** A client of a Trivet cluster. A process needs only one. Reads are linearizable, and each write is applied at most once. */
+/** A client of a Trivet cluster. A process needs only one. Reads are linearizable unless they have a `maxStaleness`, and each write is applied at most once. */
 export class Trivet {
   #api;
 
@@ -55,13 +55,13 @@ export class Trivet {
    * Returns a key's item, or undefined if there is none.
    * @template [T=unknown]
    * @param {string} key
-   * @param {t.CallOptions} [options]
+   * @param {t.ReadOptions} [options]
    * @returns {Promise<t.Item<T> | undefined>}
    */
   async get(key, options = {}) {
-    const { timeout, signal } = common(options);
+    const { timeout, signal, maxStaleness } = forRead(options);
     /** @type {t.RawItem & t.OpResult | undefined} */
-    const found = await this.#api.operate('GET', `${keyPath(key)}?values=${values}`, { op: 'get', subject: key, timeout, signal });
+    const found = await this.#api.operate('GET', `${keyPath(key)}?values=${values}`, { op: 'get', subject: key, timeout, signal, maxStaleness });
     return found && timedItemOf(found);
   }
 
@@ -69,12 +69,12 @@ export class Trivet {
    * Returns the keys' items in order, with undefined for a missing one. Up to 512 keys and 8 MiB are read at one revision.
    * @template [T=unknown]
    * @param {readonly string[]} keys
-   * @param {t.CallOptions} [options]
+   * @param {t.ReadOptions} [options]
    * @returns {Promise<(t.Item<T> | undefined)[]>}
    */
   async getMany(keys, options = {}) {
     if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
-    const shared = common(options), deadline = now() + (shared.timeout ?? this.#api.transport.config.timeout), ops = keys.map((key) => ({ op: 'get', key }));
+    const shared = forRead(options), deadline = now() + (shared.timeout ?? this.#api.transport.config.timeout), ops = keys.map((key) => ({ op: 'get', key }));
     /** @type {(t.Item<T> | undefined)[]} */
     const items = [];
     for (let size = maxTxnOps; items.length < ops.length;) {
@@ -94,11 +94,11 @@ export class Trivet {
   /**
    * Returns a key's exact bytes, even if they are JSON.
    * @param {string} key
-   * @param {t.CallOptions} [options]
+   * @param {t.ReadOptions} [options]
    * @returns {Promise<Uint8Array | undefined>}
    */
   async getBytes(key, options = {}) {
-    return (await this.#api.send('GET', keyPath(key), { ...common(options), query: { raw: true } }).catch(orMissing))?.body;
+    return (await this.#api.send('GET', keyPath(key), { ...forRead(options), query: { raw: true } }).catch(orMissing))?.body;
   }
 
   /**

@@ -69,7 +69,7 @@ export class Member {
     const cluster = String(headers['trivet-cluster'] ?? ''), { timeline } = this.config;
     if (cluster) this.cluster = cluster;
     else if (statusCode < 500) this.cluster ??= ''; // a proxy may hide the header, or answer probes itself
-    if (!cluster || timeline.accepts(cluster, headers)) return undefined;
+    if (timeline.accepts(cluster, headers)) return undefined;
     return `the member at ${this.url.host} belongs to cluster ${cluster}, which was not recovered or restored from this client's cluster ${timeline.id}: `
       + 'check the endpoints, or open a new client to use that cluster';
   }
@@ -252,7 +252,7 @@ export class Attempt {
     if (token && member.sees(token)) headers.authorization = `Bearer ${token}`;
     if (call.body) headers['content-length'] = Buffer.byteLength(call.body);
     Object.assign(headers, call.headers);
-    const { host, port, agent, secure } = this.#pool = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
+    const { host, port, agent, secure } = this.#pool = member.pool, path = member.base + targetOf(call, member.config.timeline);
     const request = this.#request = (secure ? https : http).request({ host, port, agent, method: call.method, path, headers });
     member.expect(this.began + this.#wait);
     request.on('error', broken);
@@ -330,6 +330,14 @@ export class Attempt {
     this.#canceled = true;
     if (this.#request) this.#pool.cancel(this.#request);
   }
+}
+
+/** Returns the path and query of an attempt. @type {(call: Call, timeline: Config['timeline']) => string} */
+function targetOf({ path, commitTimeout, maxStaleness }, timeline) {
+  if (commitTimeout) return `${path}?timeout=${commitTimeout}ms`;
+  if (!maxStaleness) return path;
+  // Each attempt names the revision anew, because an earlier one may have found a successor cluster.
+  return `${path}${path.includes('?') ? '&' : '?'}consistency=bounded&max_staleness=${maxStaleness}ms&min_revision=${timeline.revision}`;
 }
 
 /** Reports whether another server, such as a login page, has responded in a member's place. @type {(call: Call, response: http.IncomingMessage) => boolean} */

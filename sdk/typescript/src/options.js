@@ -1,5 +1,5 @@
 /** @import { ApiOptions } from './api.js' */
-/** @import { ConditionOptions } from './types.js' */
+/** @import { ConditionOptions, ReadOptions } from './types.js' */
 import { checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
@@ -35,6 +35,16 @@ export function common(options, ...own) {
   checkTypes(options);
   const { timeout, signal, guard } = withoutNulls(options);
   return { timeout: milliseconds('timeout', timeout), signal, guard };
+}
+
+/** Is `common` for a read that may be bounded. @type {(options: ReadOptions, ...own: string[]) => ApiOptions} */
+export function forRead(options, ...own) {
+  const request = common(options, ...own, 'maxStaleness'), bound = milliseconds('maxStaleness', options.maxStaleness);
+  if (bound === undefined) return request;
+  if (!(bound > 0 && bound < Infinity)) throw new RangeError('maxStaleness must be positive and finite: for a linearizable read, omit it');
+  // Rounding down keeps the read within its bound. Less than a millisecond makes it linearizable.
+  request.maxStaleness = Math.floor(bound);
+  return request;
 }
 
 /** @type {(revision: number) => Record<string, string>} */

@@ -4,9 +4,8 @@
 /** @typedef {(check: string) => void} OnCheck */
 /** @typedef {{items: t.RawItem[], next?: string, more?: boolean, last?: string, last64?: string, check: string}} Listed */
 import { nameSegment } from './arguments.js';
-import { milliseconds } from './duration.js';
 import { duration, itemOf, stringify } from './encoding.js';
-import { common, withoutNulls } from './options.js';
+import { forRead, withoutNulls } from './options.js';
 import { now } from './time.js';
 import { encodeWhere, timePositions } from './where.js';
 
@@ -37,7 +36,7 @@ const queryOptions = [
  */
 export async function* list(api, prefix, options, onCheck, limited) {
   requirePrefix(prefix);
-  const shared = common(options, 'where', 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
+  const shared = forRead(options, 'where', 'limit', 'after', 'reverse', ...(onCheck ? [] : ['revision']));
   const conditions = encodeWhere(options.where);
   const { revision, reverse, after } = withoutNulls(options);
   const where = conditions && stringify(conditions);
@@ -61,7 +60,7 @@ function requirePrefix(prefix) {
 /** @type {(api: Api, prefix: string, options: t.CountOptions) => Promise<number>} */
 export async function count(api, prefix, options) {
   requirePrefix(prefix);
-  const limits = common(options, 'where');
+  const limits = forRead(options, 'where');
   const conditions = encodeWhere(options.where);
   const scan = conditions && { where: stringify(conditions), timeout: scanTimeout(api, limits.timeout) };
   const query = { prefix, count_only: true, ...scan };
@@ -102,7 +101,7 @@ export function positionAfter({ items, next, more, last, last64 }) {
  * @type {<T>(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<t.Page<T>>}
  */
 export async function queryPage(api, index, query, onCheck) {
-  const { timeout = api.transport.config.timeout } = common(query, ...queryOptions, 'count');
+  const { timeout = api.transport.config.timeout } = forRead(query, ...queryOptions, 'count');
   const deadline = now() + timeout;
   const limit = Math.min(query.limit ?? pageSize, largestPage);
   const page = await requestPage(api, index, query, onCheck);
@@ -133,20 +132,19 @@ const sizeOf = (items) =>
 
 /** @type {(api: Api, index: string, query: t.PageQuery, onCheck?: OnCheck) => Promise<RawPage>} */
 async function requestPage(api, index, query, onCheck) {
-  const { timeout: given, signal, startAfter, endAt, where, ...rest } = withoutNulls(query);
+  const { timeout, signal, maxStaleness, startAfter, endAt, where, ...rest } = withoutNulls(query);
   const positional = { start_after: startAfter, end_at: endAt, times: timePositions(query) };
   const body = { ...positional, where: encodeWhere(where), check: onCheck && true, ...rest };
   body.limit &&= Math.min(body.limit, largestPage);
-  const timeout = milliseconds('timeout', given);
+  const limits = forRead({ timeout, signal, maxStaleness });
   const slow = Boolean(body.where && body.count);
   /** @type {RawPage & {check: string}} */
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
+    ...limits,
     op: 'query',
     subject: index,
-    timeout,
     slow,
-    query: { values, timeout: slow ? scanTimeout(api, timeout) : undefined },
-    signal,
+    query: { values, timeout: slow ? scanTimeout(api, limits.timeout) : undefined },
     body,
     repeatable: true,
   });
@@ -156,7 +154,7 @@ async function requestPage(api, index, query, onCheck) {
 
 /** @type {<T>(fetchPage: (query: t.Query) => Promise<t.Page<T>>, query: t.Query) => AsyncGenerator<t.Item<T>, void, undefined>} */
 export async function* matches(fetchPage, query) {
-  common(query, ...queryOptions);
+  forRead(query, ...queryOptions);
   for (let { limit = Infinity, after, offset } = withoutNulls(query); limit > 0;) {
     const { items, next } = await fetchPage({ ...query, after, offset, limit: Math.min(limit, pageSize) });
     yield* items;

@@ -13,20 +13,35 @@ export class Timeline {
   #ancestors = '';
   #revision = 0;
 
+  /** The highest that the client has seen. It starts again with a successor, which may never reach the former one. */
+  get revision() {
+    return this.#revision;
+  }
+
   /**
-   * Reports whether a response is from this cluster or from a successor, to which it then moves.
-   * @param {string} cluster
+   * Notes a revision, unless the client has left its cluster.
+   * @param {IncomingHttpHeaders[string]} cluster absent if a proxy hides it
+   * @param {number} revision
+   */
+  saw(cluster, revision) {
+    if ((!cluster || cluster === this.id) && revision > this.#revision) this.#revision = revision;
+  }
+
+  /**
+   * Reports whether a response may be from this cluster, or is from a successor, to which it then moves.
+   * @param {string} cluster empty if a proxy hides it
    * @param {IncomingHttpHeaders} headers
    */
   accepts(cluster, headers) {
     const ancestors = String(headers['trivet-recovered-from'] ?? '');
     const revision = Number(headers['trivet-revision']) || 0;
-    if (cluster !== this.id) {
-      if (this.id && !this.#precedes(cluster, ancestors.split(', '), revision)) return false;
+    this.id ||= cluster;
+    if (cluster && cluster !== this.id) {
+      if (!this.#precedes(cluster, ancestors.split(', '), revision)) return false;
       [this.id, this.#ancestors, this.#revision] = [cluster, '', 0];
     }
     this.#ancestors = ancestors || this.#ancestors; // a restore can extend them at any time
-    this.#revision = Math.max(this.#revision, revision);
+    this.saw(cluster, revision);
     return true;
   }
 

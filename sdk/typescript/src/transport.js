@@ -17,6 +17,7 @@ import { Bell, now, tick } from './time.js';
  * @property {number} deadline
  * @property {number} [wait]
  * @property {AbortSignal} [signal]
+ * @property {number} [maxStaleness] In whole milliseconds. If it is positive, the call is a bounded read.
  * @property {boolean} [write] Its outcome can be unknown.
  * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
  * @property {boolean} [slow] It may scan for long, so a rival after the usual delay would only double the work.

@@ -18,6 +18,11 @@ import {
   putOptions,
 } from './writes.js';
 
+/** @param {unknown} options */
+function refuseBound(options) {
+  if (Object(options).maxStaleness) throw new TypeError('the reads of a transaction take no maxStaleness');
+}
+
 /** Returns the `tx` that the function of a transaction gets. @type {(state: TxState) => t.Tx} */
 export function txOf(state) {
   const { api } = state;
@@ -41,6 +46,7 @@ export function txOf(state) {
 
   /** Adds the limits of the transaction to those of a read. @type {<O extends t.CallOptions>(options: O) => O} */
   const limited = (options) => {
+    refuseBound(options);
     const { timeout, signal } = state.limits();
     return {
       ...options,
@@ -72,9 +78,14 @@ export function txOf(state) {
   /** @type {t.Tx & {[Symbol.toPrimitive]: () => never}} */
   const tx = {
     ops: state.ops,
-    get: (key) => state.reading(async () => /** @type {never} */ ((await state.getMany([key]))[0])),
-    getMany: (keys) =>
+    get: (key, options = undefined) =>
+      state.reading(async () => {
+        refuseBound(options);
+        return /** @type {never} */ ((await state.getMany([key]))[0]);
+      }),
+    getMany: (keys, options = undefined) =>
       state.reading(() => {
+        refuseBound(options);
         if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
         return state.getMany([...keys]);
       }),

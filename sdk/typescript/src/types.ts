@@ -1,6 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 // The package's types. The durations in results are milliseconds.
-import type { Trivet } from './client.js';
 import type { TrivetError } from './errors.js';
 
 export * from './index.js';
@@ -54,6 +53,13 @@ export interface CallInfo {
 }
 
 export interface CallOptions { timeout?: Duration; signal?: AbortSignal }
+export interface ReadOptions extends CallOptions {
+  /**
+   * Lets the nearest member respond alone. The read may then miss the writes that other clients made within this time,
+   * but it sees everything that this client has read, written or watched.
+   */
+  maxStaleness?: Duration;
+}
 export interface WriteOptions extends CallOptions {
   /**
    * Applies the write only while this lock is held. A string is the value of a pool's `Trivet-Owner` header, and
@@ -102,13 +108,16 @@ export interface TransactionOptions extends WriteOptions {
  * The writes of a key apply in the order of their calls, and change it once. A list or a query does not see them, so it is
  * refused after a write to a key that it covers. It is also refused if its `where` has a filter.
  */
-export interface Tx extends Pick<Trivet, 'list' | 'query' | 'queryPage'> {
+export interface Tx {
   /**
    * Sees the earlier writes, except those in `ops`, after which it is refused. A written item has 0 as its version and
    * revisions. After a `patch` or an `add`, it reads the key, so the commit depends on that.
    */
   get<T = unknown>(key: string): Promise<Item<T> | undefined>;
   getMany<T = unknown>(keys: readonly string[]): Promise<(Item<T> | undefined)[]>;
+  list<T = unknown>(prefix: string, options?: Omit<ListOptions, 'maxStaleness'>): AsyncGenerator<Item<T>, void, undefined>;
+  query<T = unknown>(index: string, query?: Omit<Query, 'maxStaleness'>): AsyncGenerator<Item<T>, void, undefined>;
+  queryPage<T = unknown>(index: string, query?: Omit<PageQuery, 'maxStaleness'>): Promise<Page<T>>;
   /** The numbers that `get` has read from the key keep their digits. */
   put(key: string, value: unknown, options?: TxPutOptions): void;
   /** Is a `put` that fails the transaction with `key_exists` if the key exists at the commit. It reads nothing, and never conflicts. */
@@ -169,8 +178,8 @@ export interface BulkOptions extends CallOptions {
   /** Omit it to change every key under the prefix. It must not be empty or undefined. */
   where?: Where;
 }
-export interface CountOptions extends CallOptions { where?: Where }
-export interface ListOptions extends CallOptions { where?: Where; after?: string; reverse?: boolean; limit?: number; revision?: number }
+export interface CountOptions extends ReadOptions { where?: Where }
+export interface ListOptions extends ReadOptions { where?: Where; after?: string; reverse?: boolean; limit?: number; revision?: number }
 export type JobName = { id: string; unique?: never } | { unique: string; id?: never };
 export interface EnqueueOptions extends IdempotentOptions, TxEnqueueOptions {}
 export interface TxEnqueueOptions {
@@ -218,7 +227,7 @@ export interface IndexSpec {
   strict?: boolean;
   fields: { field: string; type: 'text' | 'decimal' | 'boolean' | 'time'; fold?: 'ascii'; default?: Scalar; each?: boolean }[];
 }
-export interface Query extends CallOptions {
+export interface Query extends ReadOptions {
   where?: Where;
   /** This and the next six options select by the position of the index's fields, and cannot be combined with `where`. */
   equal?: Scalar[];

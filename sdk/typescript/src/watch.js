@@ -46,6 +46,7 @@ async function* follow(api, { key, prefix, after, signal, onError = (error) => c
           if (frame.problem.code === 'compacted') throw new TrivetError(frame.problem);
           break;
         }
+        if (type === 'synced' || type === 'change') api.transport.config.timeline.saw(attempt.response?.headers['trivet-cluster'], revision);
         if (type === 'items') for (const raw of frame.items) items.push(itemOf(raw));
         if (type === 'synced' && position === undefined) yield { type: 'snapshot', revision, items };
         if (type === 'change') {

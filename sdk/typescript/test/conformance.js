@@ -20,6 +20,7 @@ const durations = new Set([
   'job_timeout',
   'grace',
   'backoff',
+  'max_staleness',
 ]);
 
 const send = (message) => console.log(stringify(message));

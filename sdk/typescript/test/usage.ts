@@ -42,6 +42,8 @@ export async function usage(trivet: Trivet): Promise<number> {
     tx.add('item', -1, { field: '/stock', min: 0 });
     // @ts-expect-error A write of a transaction depends on what the transaction has read.
     tx.put('n', 1, { ifRevision: 0 });
+    // @ts-expect-error The reads of a transaction are linearizable.
+    tx.list('a/', { maxStaleness: '1s' });
     tx.require('item');
     tx.insert('order', { total }, { ttl: '1h' });
     // @ts-expect-error A job has one name.
@@ -55,6 +57,7 @@ export async function usage(trivet: Trivet): Promise<number> {
   // @ts-expect-error The function returns the values and a result.
   await trivet.updateOnce<number>(once, ['n'], () => [1]);
   total += await trivet.patchAll('a/', { carrier: 'post' }, { where: [['/carrier', 'is_null'], ['/due', '<', new Date()]] });
+  await trivet.get('n', { maxStaleness: '1s' });
   await trivet.queryPage('i', { where: [['/n', 'in', [1, 2n]], ['/name', 'prefix', 'a']] });
   await trivet.txn({ if: [{ key: 'a', where: [{ field: '/n', op: '!=', json: 1 }] }], then: [{ op: 'require', key: 'b' }] });
   // @ts-expect-error A test for null is an operator.
