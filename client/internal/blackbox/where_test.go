@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,7 +94,11 @@ func TestOnCallReportsTheExaminedDocuments(t *testing.T) {
 // Otherwise the client would ask for ever.
 func TestFilteredReadFailsOnAnEmptyPageThatDoesNotAdvance(t *testing.T) {
 	page := wire(&trivetpb.RangePage{Revision: 3, Next: "x", Last: []byte("a")})
+	var requests atomic.Int64
 	f := startFaulty(t, func(string, string) string {
+		if requests.Add(1) > 50 {
+			return raw("400 Bad Request", "Content-Length: 0", "") // ends a client that keeps asking
+		}
 		return raw("200 OK", fmt.Sprintf("Content-Type: %s\r\nContent-Length: %d", protobufType, len(page)), page)
 	})
 	c, filter := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true}), client.Where("/a", "is_null")
