@@ -69,7 +69,8 @@ func TestGuide(t *testing.T) {
 		{Field: "/created", Type: client.IndexTime},
 	}})
 	require.NoError(t, err)
-	query := client.Query{Equal: []any{"ann", "paid"}, Start: time.Now().AddDate(0, -1, 0), Reverse: true, Limit: 1}
+	where := client.Where("/customer", "==", "ann").And("/status", "==", "paid").And("/created", ">=", time.Now().AddDate(0, -1, 0))
+	query := client.Query{Where: where, Reverse: true, Limit: 1}
 	page, err := sales.QueryPage(ctx, "sales", query)
 	require.NoError(t, err)
 	require.Equal(t, "2", page.Items[0].Key)
@@ -128,12 +129,13 @@ func TestGuideToListsAndSchemas(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	page, err := sales.QueryPage(ctx, "sales", client.Query{Equal: []any{"ann"}, Count: true, Offset: 1, Limit: 20}) // page.Count
+	anns := client.Where("/customer", "==", "ann")
+	page, err := sales.QueryPage(ctx, "sales", client.Query{Where: anns, Count: true, Offset: 1, Limit: 20}) // page.Count
 	require.NoError(t, err)
 	require.EqualValues(t, 3, page.Count)
 	require.Len(t, page.Items, 2)
 	statuses := []string{"paid", "sent"}
-	page, err = sales.QueryPage(ctx, "sales", client.Query{Equal: []any{"ann"}, In: client.AnyOf(statuses), Reverse: true})
+	page, err = sales.QueryPage(ctx, "sales", client.Query{Where: anns.And("/status", "in", statuses), Reverse: true})
 	require.NoError(t, err)
 	require.Len(t, page.Items, 2)
 	require.Equal(t, "000000000003", page.Items[0].Key)
