@@ -48,7 +48,7 @@ EXCEPTIONS = {
     "It says how to store a write, not whether to apply it": """ttl ttl_if_new ttl_pauses expires_at keep_ttl keep_value keep_lease lease delay run_at
         ttl_ends_at group error owner""",
     "It has a safe default": """timeout stop wait strict concurrency max_attempts visibility job_timeout grace backoff
-        max_backoff ordered skip_suspects""",
+        max_backoff max_staleness ordered skip_suspects""",
     "It is required, so the client or the member refuses the request without it": """op key key64 value value64 json
         delta field fields queue index id receipt""",
     "Without it, the request does less": "then else add",
