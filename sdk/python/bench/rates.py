@@ -67,7 +67,8 @@ async def main() -> None:
             peer.set(f"k/{i}", json.dumps(DOCUMENT))
         get = (lambda: trivet.get(key()), lambda: json.loads(peer.get(key())))
         put = (lambda: trivet.put(key(), DOCUMENT), lambda: peer.set(key(), json.dumps(DOCUMENT)))
-        await compare("Python, threads", in_threads, get=get, put=put)
+        bounded = (lambda: trivet.get(key(), max_staleness=1), get[1])
+        await compare("Python, threads", in_threads, get=get, bounded=bounded, put=put)
     async with AsyncClient() as async_trivet, redis.asyncio.from_url(url) as async_peer:
 
         async def peer_get() -> object:

@@ -19,7 +19,10 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
+from tests.test_recovery import until
 from trivet import AsyncClient, CallInfo, Client, Item, TrivetError
+from trivet._attempt import Call
+from trivet._batch import Batch, Entry
 from trivet._gate import SLOTS, Gate, Ticket
 from trivet._runtime import THREADS
 from trivet.testing import start_server
@@ -192,7 +195,7 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         with ThreadPoolExecutor(40) as threads:
             for seed in range(1, 5):
                 r, alone = random.Random(seed), await self.run_calls(seed, on(self.direct), False)
-                # Threads share a batch only while all slots are taken.
+                # Threads share a batch only while there are as many calls as slots.
                 with Client(self.proxy(on_batch), token="", timeout=60) as blocking:
                     for client, slots in ((self.client(on_batch), SLOTS), (blocking, 2)):
                         sizes: list[int] = []
@@ -201,6 +204,47 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                         for i, states in enumerate(zip(together, alone, strict=True)):
                             self.assertEqual(*states, f"call {i} of seed {seed}")
                         self.assertGreater(max(sizes), 1)
+
+    @mock.patch("trivet._gate.SLOTS", 2)
+    @mock.patch("trivet._router.Router.stalled", lambda *_: False)
+    def test_threads_go_on_batching_until_their_calls_are_fewer_than_the_slots(self) -> None:
+        def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
+            sizes.append(len(batch["ops"]))
+            if len(sizes) == 1:
+                over.wait(60)
+            return forward()
+
+        sizes, over, tickets = list[int](), threading.Event(), [Ticket(time.monotonic(), 60) for _ in range(2)]
+        with Client(self.proxy(on_batch), token="", timeout=60) as client, ThreadPoolExecutor(3) as threads:
+            self.addCleanup(over.set)
+            client.get(self.key)
+            gate, batcher = client._api.process.reads.current(), client._api.process.batchers["reads"]
+            for ticket in tickets:
+                gate.enter(ticket)
+            calls = []
+            for count in (1, 2, 3):
+                calls.append(threads.submit(client.get, self.key))
+                until(lambda n=count: [sender.batch.places for sender in batcher._open.values()] == [n])
+            for ticket in tickets:
+                gate.leave(ticket)
+            until(lambda: sizes)
+            client.get(self.key)  # it finds a free slot
+            over.set()
+            self.assertEqual([call.result() for call in calls], [None] * 3)
+            client.get(self.key)
+        self.assertEqual(sizes, [3, 1])
+
+    def test_the_turn_of_threads_ends_when_all_callers_of_the_last_batch_have_run(self) -> None:
+        batch, resumed = Batch(0, json.loads), mock.Mock()
+        entries = [Entry(Call("GET", "/"), b"", Ticket(0, 60), mock.Mock()) for _ in range(2)]
+        for entry in entries:
+            batch.join(entry)
+        batch.disband()
+        batch.ring_when_resumed(resumed)
+        for entry in entries:
+            self.assertEqual((batch.is_resuming(), resumed.ring.call_count), (True, 0))
+            batch.give_up(entry)
+        self.assertEqual((batch.is_resuming(), resumed.ring.call_count), (False, 1))
 
     async def test_a_call_that_is_deferred_canceled_or_out_of_time_leaves_the_others_alone(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:

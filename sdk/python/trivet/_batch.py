@@ -42,6 +42,8 @@ class Batch:
         self.identity: tuple[int, int] | None = None  # the session, and the first seq
         self._mutex = threading.RLock()  # guards the fields below and the entries; reentrant for signal handlers
         self.entries: dict[Entry, None] = {}
+        self._woken: set[Entry] = set()  # the calls that have left, and whose callers have not run since
+        self._resumed: list[Bell] = []  # rung once there is none of those
         self._sealed = self._admitted = False
         self._last: Problem | None = None
 
@@ -59,11 +61,25 @@ class Batch:
         """Removes a call whose wait has ended, unless it has left already. Reports whether it was the last."""
         with self._mutex:
             if entry not in self.entries:
+                self._woken.discard(entry)
+                while self._resumed and not self._woken:
+                    self._resumed.pop().ring()
                 return False
             entry.bell = None
             self._fail(entry, timed_out(self._last) if self._admitted else UNSENT)
             self._sealed |= not self.entries
             return not self.entries
+
+    def is_resuming(self) -> bool:
+        """Reports whether callers that have their results are about to run."""
+        return bool(self._woken)
+
+    def ring_when_resumed(self, bell: Bell) -> None:
+        with self._mutex:
+            if self._woken:
+                self._resumed.append(bell)
+            else:
+                bell.ring()
 
     def dissolve_if_single(self) -> bool:
         with self._mutex:
@@ -176,4 +192,5 @@ class Batch:
         del self.entries[entry]
         entry.call.failed_attempts = failed_attempts
         if entry.bell:
+            self._woken.add(entry)
             entry.bell.ring()

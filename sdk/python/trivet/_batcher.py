@@ -18,12 +18,13 @@ MAX_BYTES = 128 * 1024  # keeps a request within the usual body limit of proxies
 RESULT_BYTES = 64 * 1024  # the results of a batch arrive together, so a read with a larger one goes on alone
 RESPONSE_BYTES = 256 * 1024  # batches shrink until their responses have about this size
 LONGEST_BATCH = 0.75  # they also shrink if one takes longer than this, or than a third of its callers' time
+LONGEST_RESUMPTION = 0.005  # the interpreter's switch interval: by then, a thread that has not run is held up
 
 Send = Callable[[Call, float], Awaitable[Response]]
 
 
 class Batcher:
-    """Batches one kind of call: those of one turn of an event loop, and those that arrive while the batch waits for a slot.
+    """Batches one kind of call: those of one turn of an event loop, and those that arrive before the batch gets a slot.
 
     No call waits for another to arrive, and one that stays alone uses its own route, which is cheaper. A batch has its own task or
     thread, because it outlives a caller that is canceled.
@@ -33,6 +34,9 @@ class Batcher:
         self._runtime, self._decode, self._send, self._pending = runtime, decode, send, pending
         self._open: dict[tuple[Gate, int], _Sender] = {}  # by staleness too, which applies to a whole request
         self._limit = MAX_CALLS
+        # These two are only for threads.
+        self._callers: set[Entry] = set()  # those that are in a batch
+        self._last = Batch(0, decode)  # the batch from which a caller has last returned
 
     def learn(self, calls: int, response: Response | None, sent: float, deadline: float) -> None:
         """Adapts the size of batches to a request that has ended.
@@ -40,13 +44,19 @@ class Batcher:
         A slow cluster gets fewer calls at once, or they would all time out in flight.
         """
         size = sum(map(len, response.chunks)) if response else 0
-        slow = monotonic() - sent > min((deadline - sent) / 3, LONGEST_BATCH)
+        took = monotonic() - sent
+        slow = took > LONGEST_BATCH or took > (deadline - sent) / 3
         fitting = min(calls // 2, self._limit) if slow else RESPONSE_BYTES * calls // (size + 1)
-        self._limit = max(min(fitting, self._limit + 1, MAX_CALLS), 1)
+        if fitting < MAX_CALLS or self._limit < MAX_CALLS:
+            self._limit = max(min(fitting, self._limit + 1), 1)
 
     def gathers(self, gate: Gate) -> bool:
-        """Reports whether a call may find others. Threads have no turns, so they do only while all slots are taken."""
-        return (self._runtime.has_turns or not gate.has_room()) and self._limit > 1
+        """Reports whether a call may find others.
+
+        Threads have no turns, so they do only while as many calls are in progress as there are slots. Calls in batches
+        count too: otherwise, every slot that batching frees would go to a single call.
+        """
+        return (self._runtime.has_turns or not gate.has_room(len(self._callers))) and self._limit > 1
 
     async def send_now(self, entries: list[Entry], gate: Gate) -> None:
         """Sends the calls of one caller in a batch of their own. Those without a result or a problem must then be sent alone."""
@@ -64,8 +74,10 @@ class Batcher:
         sender = self._open.get((gate, staleness_ms))
         if sender and (sender.batch.places >= self._limit or sender.batch.bytes + len(entry.operation) > MAX_BYTES):
             sender = None
-        bell = None
+        bell, has_turns = None, self._runtime.has_turns
         try:
+            if not has_turns:
+                self._callers.add(entry)
             if sender:
                 entry.bell = bell = self._runtime.bell(ticket.timeout)
             if not (sender and sender.batch.join(entry)):
@@ -74,7 +86,7 @@ class Batcher:
                 self._open[gate, staleness_ms] = sender
                 try:
                     await self._runtime.end_turn()
-                    if gate.has_room() and sender.batch.dissolve_if_single():
+                    if has_turns and gate.has_room() and sender.batch.dissolve_if_single():
                         return None
                     entry.bell = bell = bell or self._runtime.bell(ticket.left())
                 except GeneratorExit:  # the garbage collector is ending the calls of a closed loop
@@ -84,11 +96,14 @@ class Batcher:
                     sender.start()
             assert bell
             await bell.wait()
+            if not has_turns:
+                self._last = sender.batch
         except asyncio.CancelledError:
             if sender and sender.ticket.bell:
                 gate.canceled(ticket)
             raise
         finally:
+            self._callers.discard(entry)
             if sender and sender.batch.give_up(entry):
                 with contextlib.suppress(RuntimeError):  # its loop is closed
                     sender.cancel()
@@ -116,6 +131,9 @@ class _Sender:
 
     async def _run(self) -> None:
         batcher, batch, ticket = self._batcher, self.batch, self.ticket
+        if (last := batcher._last).is_resuming():  # for threads, this is the end of a turn
+            last.ring_when_resumed(resumed := batcher._runtime.bell(LONGEST_RESUMPTION))
+            await resumed.wait()
         ticket.timeout = batch.deadline() - ticket.began
         if bell := self._gate.enter(ticket):
             await bell.wait()

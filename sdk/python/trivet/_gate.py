@@ -51,8 +51,9 @@ class Gate:
         self._in_order = 0  # how many more calls are admitted in order, however late the oldest is
         self._canceled_age, self._canceled_until = math.inf, -math.inf  # of the last canceled call, and how long that counts
 
-    def has_room(self) -> bool:
-        return len(self._inside) < SLOTS and not self._waiting
+    def has_room(self, others: int = 0) -> bool:
+        """Reports whether a slot is free, even if a number of other calls took one each."""
+        return len(self._inside) + others < SLOTS and not self._waiting
 
     def enter(self, ticket: Ticket) -> Bell | None:
         """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
@@ -71,15 +72,16 @@ class Gate:
 
     def leave(self, ticket: Ticket, canceled: bool = False) -> None:
         """It may be repeated."""
-        if canceled and ticket.bell:
-            self.canceled(ticket)
         if ticket.bell:
+            if canceled:
+                self.canceled(ticket)
             ticket.bell.close()
         with self._mutex:
             if self._inside.pop(ticket, None) is None:
                 self._waiting.pop(ticket, None)
                 self._overdue.discard(ticket)
-            self.admit()
+            if self._waiting:
+                self.admit()
 
     def admit(self) -> None:
         """Fills the free slots. Calls in flight run this at every tick, so that those in the queue need not poll."""
