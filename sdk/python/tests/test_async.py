@@ -107,7 +107,7 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
                 waiter = asyncio.create_task(self.client.lock(self.name, ttl=59, wait=600))
                 place = (await self.status("locks", waiting=1))["queue"][0]
                 self.assertRegex(place["remaining"], r"^\d\d?(\.\d+)?s$")
-                while not requests.call_args.args[3].get("continues"):
+                while not any("continues" in str(request.args[3]) for request in requests.call_args_list):
                     await asyncio.sleep(0.1)
                 self.assertEqual((await self.status("locks"))["waiting"], 1)
         async with await waiter as lock:

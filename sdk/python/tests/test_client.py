@@ -103,12 +103,12 @@ class ClientTest(unittest.TestCase):
     def test_holds_a_group_for_a_running_handler_after_the_next_job_was_lost_before_its_start(self):
         ids, events, stop = ["last", "lost", "first"], [], threading.Event()
 
-        def respond(body: object) -> Response:
+        def respond(body: object, raw: bool) -> object:
             response = Response("POST")
             response.chunks.append(json.dumps(body).encode())
-            return response
+            return response if raw else body
 
-        async def send(_, path, *__, **___):
+        async def send(_, path, *__, raw=False, **___):
             if path.endswith("/lost/extend"):
                 raise TrivetError({"code": "job_lost"})
             if path.endswith("/last/extend"):
@@ -116,9 +116,9 @@ class ClientTest(unittest.TestCase):
             if path.endswith("/last/nack"):
                 ids.append("last")
             if not path.endswith("/receive"):
-                return respond({"succeeded": True, "revision": 1, "results": []})
+                return respond({"succeeded": True, "revision": 1, "results": []}, raw)
             time.sleep(1.1 if ids[-1:] == ["lost"] else 0.1)  # late enough to be renewed before its start
-            return respond({"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []})
+            return respond({"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []}, raw)
 
         def handle(job):
             until(lambda: job.id != "first" or events)
@@ -127,7 +127,7 @@ class ClientTest(unittest.TestCase):
                 stop.set()
 
         with Client() as scripted:
-            scripted._api._call = send
+            scripted._api.json = send
             scripted.work("q", handle, stop=stop, concurrency=3, visibility=3, job_timeout=600, grace=600, max_backoff=1)
         self.assertEqual([event for event in events if event != "renewed"], ["first", "last"])
 

@@ -4,6 +4,7 @@ import copy
 import itertools
 import os
 import socket
+import sys
 import threading
 import time
 import unittest
@@ -20,6 +21,7 @@ from trivet._outcome import Outcome
 from trivet._renewal import keep_alive
 from trivet._router import _Readiness
 from trivet._runtime import THREADS, run
+from trivet._timeline import Timeline
 
 
 class ParserTest(unittest.TestCase):
@@ -44,6 +46,41 @@ class ParserTest(unittest.TestCase):
                 truncated.feed(text[:cut])
                 if reusable:
                     self.assertRaises(ConnectionError, truncated.feed, b"")
+
+    def test_both_parsers_put_header_names_in_lower_case(self) -> None:
+        for kind in (HttptoolsResponse, H11Response):
+            response = kind("GET")
+            response.feed(b"HTTP/1.1 200 OK\r\nTrivet-Node: N1\r\nCONTENT-length: 0\r\n\r\n")
+            self.assertEqual(response.headers, {b"trivet-node": b"N1", b"content-length": b"0"})
+
+
+class TimelineTest(unittest.TestCase):
+    def test_a_lower_revision_never_replaces_one_that_another_thread_notes_at_any_point(self) -> None:
+        def switch(*_: object) -> None:
+            if next(steps) == step:
+                timeline.saw(b"a", 9)
+
+        for step in itertools.count():
+            timeline, steps = Timeline(), itertools.count()
+            timeline.accepts(b"a", {b"trivet-revision": b"1"})
+            sys.setprofile(switch)
+            timeline.saw(b"a", 5)
+            sys.setprofile(None)
+            if next(steps) <= step:
+                break
+            self.assertEqual(timeline.revision, 9, step)
+
+    def test_a_watch_of_the_former_cluster_does_not_raise_the_revision_of_its_successor(self) -> None:
+        timeline = Timeline()
+        timeline.accepts(b"a", {b"trivet-revision": b"900"})
+        timeline.accepts(b"b", {b"trivet-revision": b"5", b"trivet-recovered-from": b"a"})
+        timeline.saw(b"a", 901)
+        self.assertEqual(timeline.revision, 5)
+
+    def test_notes_the_revision_behind_a_proxy_that_hides_the_cluster(self) -> None:
+        timeline = Timeline()
+        timeline.accepts(None, {b"trivet-revision": b"7"})
+        self.assertEqual((timeline.id, timeline.revision), (b"", 7))
 
 
 class OutcomeTest(unittest.TestCase):

@@ -10,7 +10,9 @@ from decimal import Decimal
 
 import pydantic
 
-from trivet import Client, TrivetError
+from trivet import Client, Item, TrivetError
+from trivet._json import Base64, decoder, encode
+from trivet._values import staleness_ms
 
 
 class ValuesTest(unittest.TestCase):
@@ -49,6 +51,23 @@ class ValuesTest(unittest.TestCase):
                 self.assertRaises(TypeError, client.update, self.key, lambda old: old.clear())
                 self.assertEqual(client.get_bytes(self.key), b"[1.5,%s]" % numbers)
                 self.assertGreater(client.get(self.key).remaining, 3000)
+
+    def test_encodes_base64_like_any_text_also_beside_exact_numbers(self) -> None:
+        value = {"a": [Base64.of(b"\xff\xfe"), Decimal("1.50"), Base64.of(b"")], "b": Base64.of(b"12")}
+        self.assertEqual(encode(value), b'{"a":["//4=",1.50,""],"b":"MTI="}')
+
+    def test_decodes_only_one_whole_document(self) -> None:
+        decode = decoder(False)
+        self.assertEqual([decode(text) for text in (b"[1]", b"[1]\n", b" [1] \r\n")], [[1]] * 3)
+        for text in (b"", b"[1]<html>", b"[1]\n[2]"):
+            self.assertRaises(ValueError, decode, text)
+
+    def test_an_item_that_is_read_has_all_the_fields_of_one_that_is_constructed(self) -> None:
+        revision = self.client.put(self.key, 1).revision
+        self.assertEqual(vars(self.client.get(self.key)), vars(Item(self.key, 1, 1, revision, revision)))
+
+    def test_a_bound_is_never_rounded_up(self) -> None:
+        self.assertEqual([staleness_ms(bound) for bound in (timedelta(seconds=2), 0.0019, 0.0009)], [2000, 1, 0])
 
     def test_get_many_exceeds_the_limits_of_a_transaction(self) -> None:
         self.client.txn(then=[{"op": "put", "key": self.key, "json": 1, "ttl": timedelta(hours=1)}])

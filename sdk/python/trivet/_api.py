@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from time import monotonic
-from typing import Any
+from typing import Any, cast
 
 from . import _session
 from ._attempt import Call
@@ -17,7 +17,7 @@ from ._batcher import Batcher
 from ._conceal import conceal_keys
 from ._config import Config
 from ._errors import CLOSED, UNSENT, TrivetError
-from ._gate import Gates, Ticket
+from ._gate import Gate, Gates, Ticket
 from ._hooks import Hooks
 from ._http import Response
 from ._json import decoder, encode
@@ -54,6 +54,12 @@ class Process:
         self.held: set[Any] = set()  # the event `lost` of each lock that is held
         self.batchers: dict[str, Batcher] = {}
 
+    def leave(self, gate: Gate, ticket: Ticket, canceled: bool = False) -> None:
+        """Frees what a call holds. It may be repeated."""
+        self.pending.discard(ticket)
+        if ticket.entered:
+            gate.leave(ticket, canceled)
+
 
 class Api:
     def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool, hooks: Hooks) -> None:
@@ -76,20 +82,9 @@ class Api:
     def timeout(self, given: Duration | None) -> float:
         return self.config.timeout if given is None else in_seconds(given)
 
-    async def json(self, method: str, path: str, query: Parameters | None = None, body: object = NO_BODY, **options: Any) -> Any:
-        """Returns the document of a response. A request that names its `operation` shares a batch with concurrent ones."""
-        response = await self._call(method, path, query, body, **options)
-        if not isinstance(response, Response):
-            return response
-        document = self.decode(response.content)
-        if "operation" in options and (remaining := response.headers.get(b"trivet-remaining")):
-            document["remaining_ms"] = int(remaining)
-        return document
-
     async def send(self, method: str, path: str, query: Parameters | None = None, body: object = NO_BODY, **options: Any) -> Response:
-        """Sends a request of its own."""
-        response = await self._call(method, path, query, body, **options)
-        assert isinstance(response, Response)
+        """Like `json`, but sends a request of its own, and returns the response."""
+        response: Response = await self.json(method, path, query, body, raw=True, **options)
         return response
 
     async def together(self, writes: list[tuple[str, object, Operation]], stop: Callable[[], bool]) -> list[dict[str, Any] | TrivetError]:
@@ -122,7 +117,7 @@ class Api:
             outcomes.append(outcome)
         return outcomes
 
-    async def _call(
+    async def json(
         self,
         method: str,
         path: str,
@@ -143,64 +138,74 @@ class Api:
         operation: Operation | None = None,
         paged: bool = False,
         max_staleness: Duration | None = None,
-    ) -> Response | dict[str, Any]:
-        """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes.
+        raw: bool = False,
+    ) -> Any:
+        """Sends a `Call`, and returns the document of its response. Header names are in lower case.
 
-        A `paged` call returns its document, whose `examined` goes to the hook.
+        A request that names its `operation` shares a batch with concurrent ones. A `cleanup` is urgent, and may start while the client
+        closes. The `examined` of a `paged` call goes to the hook.
+
+        Every call runs this, and most find a free slot and an idle connection. So it skips the steps that would do nothing.
         """
         if self.closed and not cleanup:
             raise TrivetError(CLOSED.copy())
         once = not repeatable and method not in ("GET", "HEAD")
         write, urgent, lasting = write or once, urgent or cleanup, cleanup or (once and not wait)
-        content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
-        process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
-        gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
-        call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting)
-        call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
-        call.label, call.staleness_ms = label, 0 if max_staleness is None else staleness_ms(max_staleness)
+        call = Call(method, target(path, query) if query else path, {**headers} if headers else {}, b"", wait, write, urgent, lasting)
         if body is not NO_BODY:
-            call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
-        self.hooks.trace(call)
-
-        async def in_turn() -> Response | dict[str, Any]:
-            if lasting:
-                process.pending.add(ticket)
-            batcher = operation and self._batcher(process, "writes" if write else "queries" if operation[0] in ("query", "range") else "reads")
-            encoded = operation and batcher and batcher.gathers(gate) and encode_operation(operation, query, call)
-            if batcher and encoded and (result := await batcher.submit(Entry(call, encoded, ticket), gate)):
-                return result
-            # A write that may have been applied must not be refused as unsent.
-            if not (wait or urgent or call.doubt) and (bell := gate.enter(ticket)):
-                await bell.wait()
-                if not ticket.may_send():
-                    raise TrivetError(UNSENT.copy())
-            response, sent, in_session = None, monotonic(), once and not call.doubt and "idempotency-key" not in call.headers
-            try:
-                return (response := await self._transmit(process, in_session, call, deadline))
-            finally:
-                if batcher:
-                    batcher.learn(1, response, sent, math.inf)  # one impatient call must not shrink the batches of others
-
-        def leave(canceled: bool = False) -> None:
-            process.pending.discard(ticket)
-            if ticket.entered:
-                gate.leave(ticket, canceled)
-
+            binary = isinstance(body, BINARY)
+            call.body = bytes(cast(bytes, body)) if binary else encode(body)  # the caller may change it later
+            call.headers.setdefault("content-type", "application/octet-stream" if binary else "application/json")
+        if max_staleness is not None:
+            call.staleness_ms = staleness_ms(max_staleness)
+        process, hooks, ticket = self.process, self.hooks, Ticket(monotonic(), self.timeout(timeout))
+        gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
+        call.continued_at, call.stop, call.unused, call.tick, call.label = continued_at, stop, unused, gate.admit, label
+        if hooks.traceparent:
+            hooks.trace(call)
+        response, document, batcher = None, None, None
         try:
             try:
-                response = await in_turn()
+                if lasting:
+                    process.pending.add(ticket)
+                if operation:
+                    kind = "writes" if write else "queries" if operation[0] in ("query", "range") else "reads"
+                    batcher = process.batchers.get(kind) or self._batcher(process, kind)
+                    if batcher.gathers(gate) and (encoded := encode_operation(operation, query, call)):
+                        document = await batcher.submit(Entry(call, encoded, ticket), gate)
+                if not document:
+                    # A write that may have been applied must not be refused as unsent.
+                    if not (wait or urgent or call.doubt) and (bell := gate.enter(ticket)):
+                        await bell.wait()
+                        if not ticket.may_send():
+                            raise TrivetError(UNSENT.copy())
+                    sent = monotonic()
+                    try:
+                        if once and not call.doubt and "idempotency-key" not in call.headers:
+                            response = await self._transmit(process, True, call, deadline)
+                        else:
+                            response, _ = await process.transport.send(call, deadline)
+                    finally:
+                        if batcher:
+                            batcher.learn(1, response, sent, math.inf)  # one impatient call must not shrink the batches of others
             finally:
-                leave()
+                process.leave(gate, ticket)
         except BaseException as error:  # a signal handler may have raised it in the middle of leaving
-            leave(canceled=not wait and isinstance(error, asyncio.CancelledError))
+            process.leave(gate, ticket, canceled=not wait and isinstance(error, asyncio.CancelledError))
             if self.secret_keys and isinstance(error, TrivetError):
                 conceal_keys(error)
-            self.hooks.report(call, ticket.began, error)
+            hooks.report(call, ticket.began, error)
             raise
-        if paged and isinstance(response, Response):
-            response = self.decode(response.content)
-        self.hooks.report(call, ticket.began, None, response.get("examined") if isinstance(response, dict) else None)
-        return response
+        if paged and response:
+            document, response = self.decode(response.content), None
+        if hooks.on_call:
+            hooks.report(call, ticket.began, None, document.get("examined") if isinstance(document, dict) else None)
+        if raw or not response:
+            return response or document
+        document = self.decode(response.content)
+        if operation and (remaining := response.headers.get(b"trivet-remaining")):
+            document["remaining_ms"] = int(remaining)
+        return document
 
     def _batcher(self, process: Process, kind: str) -> Batcher:
         """Queries have their own, because one can take much longer than a get."""

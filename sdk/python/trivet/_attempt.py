@@ -4,7 +4,7 @@ import contextlib
 import json
 import math
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Protocol
@@ -145,7 +145,7 @@ class Attempt:
         self.sent = monotonic()
         body, end = self.call.batch.begin() if self.call.batch else (self.call.body, None)
         response = yield from self._exchange(connection, self.call, body)
-        served = (response.status < 300 or response.status == 304) and not _is_foreign_page(self.call, response)
+        served = (response.status < 300 or response.status == 304) and (self.node or not _is_foreign_page(self.call, response))
         result = response if served else _problem(response)
         if response.status == 429 and re.fullmatch(rb"\d{1,5}", seconds := response.headers.get(b"retry-after", b"")):
             self.retry_after = int(seconds)
@@ -186,10 +186,15 @@ class Attempt:
         if call.staleness_ms:  # each attempt names the revision anew, because an earlier one may have found a successor cluster
             target += "&" if "?" in target else "?"
             target += f"consistency=bounded&max_staleness={call.staleness_ms}ms&min_revision={endpoint.timeline.revision}"
-        response = new_response(call.method)
+        rest: Iterable[Interest | None] = ()
+        try:
+            rest = connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + body)
+        except ConnectionError:
+            intact = False
+        response = new_response(call.method)  # while the member works
         # A member refuses a body that is too large without reading it, so its response can come first.
         try:
-            for interest in connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + body):
+            for interest in rest:
                 if data := connection.receive():
                     response.feed(data)
                 if response.status >= 400:

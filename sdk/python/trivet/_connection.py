@@ -5,7 +5,7 @@ import os
 import socket
 import ssl
 import weakref
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from time import monotonic
 from typing import Any
 
@@ -76,13 +76,19 @@ class Connection:
             self._incoming.write(data)
         yield from self._write(self._outgoing.read())
 
-    def send(self, data: bytes) -> Steps:
+    def send(self, data: bytes) -> Iterable[Interest | None]:
+        """Sends what the socket takes at once, and returns the steps that send the rest."""
         if self._tls:
             rest = memoryview(data)
             while rest:
                 rest = rest[self._tls.write(rest) :]
             data = self._outgoing.read()
-        return self._write(data)
+        try:
+            sent = self._socket.send(data)
+        except BlockingIOError:
+            return self._write(data)
+        self.active = monotonic()
+        return () if sent == len(data) else self._write(memoryview(data)[sent:])
 
     def receive(self) -> bytes | None:
         """Returns what has arrived, None if nothing has, and no bytes at the end."""
@@ -107,7 +113,7 @@ class Connection:
         except OSError:
             return False
 
-    def _write(self, data: bytes) -> Steps:
+    def _write(self, data: bytes | memoryview) -> Steps:
         rest = memoryview(data)
         while rest:
             try:

@@ -25,16 +25,19 @@ class Response:
 
 
 class HttptoolsResponse(Response):
+    """Its callbacks are built-in methods where possible, because a dozen headers would cost as many Python calls."""
+
+    # The parser looks up every callback, and a missing one costs an exception.
+    on_message_begin = on_status = on_chunk_header = on_chunk_complete = None
+
     def __init__(self, method: str) -> None:
         super().__init__(method)
-        self.on_body = self.chunks.append
+        self.on_header, self.on_body = self.headers.__setitem__, self.chunks.append
         self._parser = httptools.HttpResponseParser(self)
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self.headers[name.lower()] = value
 
     def on_headers_complete(self) -> None:
         if (status := self._parser.get_status_code()) >= 200:
+            self.headers = dict(zip(map(bytes.lower, self.headers), self.headers.values()))  # noqa: B905
             self.status, self.reusable, self.complete = status, self._parser.should_keep_alive(), self.method == "HEAD"
 
     def on_message_complete(self) -> None:

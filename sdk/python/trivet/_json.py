@@ -4,6 +4,7 @@ import dataclasses
 import json
 import math
 import os
+from base64 import b64encode
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -17,7 +18,18 @@ MAX_DEPTH = 32  # members treat anything deeper as bytes
 _SCALARS = frozenset((str, int, float, bool, type(None)))
 # The json module cannot write a given text as a number. So that is written as a string between two marks, which go with its quotes.
 _MARK = os.urandom(16).hex()
+_GAP = os.urandom(16).hex()  # two of these enclose the number of a text that is inserted afterwards
 _dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, check_circular=False, separators=(",", ":")).encode
+
+
+class Base64(str):
+    """Needs no escapes. The encoder copies it, which is many times faster than the json module's search for them."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(cls, data: bytes | bytearray | memoryview) -> "Base64":
+        return cls(b64encode(data), "ascii")
 
 
 def _integer(text: str) -> int | Decimal:
@@ -37,13 +49,16 @@ def _decimal(text: str) -> Decimal | float:
 
 def decoder(decimals: bool) -> Callable[[bytes], Any]:
     parse_float = _decimal if decimals else None
-    fast = json.JSONDecoder(parse_float=parse_float).decode
+    fast = json.JSONDecoder(parse_float=parse_float).raw_decode
 
     def decode(data: bytes) -> Any:
         try:
-            return fast(data.decode())
+            document, end = fast(text := data.decode())
+            if text[end:] in ("", "\n"):
+                return document
         except ValueError:
-            return json.loads(data, parse_float=parse_float, parse_int=_integer)
+            pass
+        return json.loads(data, parse_float=parse_float, parse_int=_integer)
 
     return decode
 
@@ -67,33 +82,45 @@ class Encoder:
         return json.loads(data, parse_float=fraction, parse_int=lambda text: fraction(text) if text == "-0" else _integer(text))
 
     def encode(self, value: object) -> bytes:
+        verbatim: list[str] = []
         try:
-            return _dumps(self._plain(value, 1)).replace(f'"{_MARK}', "").replace(f'{_MARK}"', "").encode()
+            text = _dumps(self._plain(value, 1, verbatim))
         except RecursionError:
             raise ValueError("the value contains itself, or is nested too deeply") from None
+        if verbatim:
+            parts = text.replace(f'"{_MARK}', "").replace(f'{_MARK}"', "").split(_GAP)
+            parts[1::2] = [verbatim[int(number)] for number in parts[1::2]]
+            text = "".join(parts)
+        return text.encode()
 
-    def _plain(self, value: Any, depth: int) -> object:
+    def _plain(self, value: Any, depth: int, verbatim: list[str]) -> object:
+        """Adds the texts for which it leaves a mark or a gap to `verbatim`. Without any, the JSON need not be searched."""
         scalars = self._scalars
         if isinstance(value, (dict, list, tuple)):
             if depth > MAX_DEPTH and self._document:
                 raise ValueError(f"a document may be nested at most {MAX_DEPTH} levels deep")
             if not isinstance(value, dict):
-                return [v if type(v) in scalars else self._plain(v, depth + 1) for v in value]
-            plain = {k if type(k) is str else _name(k): v if type(v) in scalars else self._plain(v, depth + 1) for k, v in value.items()}
+                return [v if type(v) in scalars else self._plain(v, depth + 1, verbatim) for v in value]
+            plain = {k if type(k) is str else _name(k): v if type(v) in scalars else self._plain(v, depth + 1, verbatim) for k, v in value.items()}
             if len(plain) == len(value):
                 return plain
             if self._document:
                 raise ValueError("two keys of a dict have the same name in JSON, as 7 and '7' do")
-            return {k: self._plain(v, depth + 1) for k, v in value.items()}  # the member refuses it
+            return {k: self._plain(v, depth + 1, verbatim) for k, v in value.items()}  # the member refuses it
         if known := self._texts.get(id(value)):
+            verbatim.append(known[1])
             return _MARK + known[1] + _MARK
+        if type(value) is Base64:
+            verbatim.append(value)
+            return f"{_GAP}{len(verbatim) - 1}{_GAP}"
         if value is None or isinstance(value, (str, int, float)):
             return value
         if isinstance(value, Decimal):
             if not value.is_finite():
                 raise ValueError(f"{value} has no JSON form")
-            return _MARK + str(value) + _MARK
-        return self._plain(_convert(value), depth)
+            verbatim.append(text := str(value))
+            return _MARK + text + _MARK
+        return self._plain(_convert(value), depth, verbatim)
 
 
 encode = Encoder(document=False).encode

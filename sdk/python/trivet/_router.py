@@ -16,6 +16,7 @@ from ._runtime import THREADS, TICK, Runtime, run
 from ._search import Search
 from ._survey import Survey, shuffled
 
+SHORTEST_PATIENCE = 0.2
 LONGEST_PATIENCE = 2.0
 PROBE_EVERY = 0.5
 LONGEST_PROBE = 1.0  # a starved member raises the patience with its own slow responses, which must not excuse it
@@ -33,7 +34,7 @@ class Router:
         self.endpoints = listed if config.ordered else shuffled(listed)
         self.search = Search(listed, runtime) if len(listed) > 1 and not config.timeline.id else None  # unset once the cluster is known
         # How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload.
-        self.patience = 0.2
+        self.patience = SHORTEST_PATIENCE
         self._latency, self._rivaled = 0.0, -math.inf
 
     def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
@@ -77,7 +78,8 @@ class Router:
         winner.endpoint.heard = now = monotonic()
         if not winner.call.wait:
             self._latency += (now - winner.began - self._latency) / 8
-            self.patience = min(max(4 * self._latency, 0.2), LONGEST_PATIENCE)
+            patience = 4 * self._latency
+            self.patience = SHORTEST_PATIENCE if patience < SHORTEST_PATIENCE else min(patience, LONGEST_PATIENCE)
 
     def unanswered(self, attempt: Attempt) -> None:
         """Learns from a call that timed out or was canceled. It may have been too short for a rival, and so may the next one."""
@@ -181,20 +183,24 @@ class Members(Router):
         if search := self.search:
             self._current = next((e for e in self.endpoints if e not in search.passed), self._current)
             self.search = None
-        self._leave(self._current)
+        survey = self._survey
+        self._leave(survey.current)
         if not self.config.ordered:
-            self._survey.start_if_due()
-        endpoint = self._current
-        if tried:
-            first, stalled = self.endpoints.index(endpoint), [a for a in tried if a.result is None]
-            busy = [a.endpoint for a in stalled if a.reached or monotonic() - a.began < RECONNECT_AFTER + call.wait * (a.sent < math.inf)]
-            if not (free := [e for e in self.endpoints[first:] + self.endpoints[:first] if e not in busy]):
-                return None
-            endpoint = min(free, key=lambda e: (any(a.endpoint is e for a in stalled), sum(a.endpoint is e for a in tried)))
-            if earlier := next((a for a in stalled if a.endpoint is endpoint), None):
-                if self._silent(earlier):
-                    endpoint.drop_idle(earlier.node)
-                return Attempt(endpoint, call, self.config.token(), None)
+            survey.start_if_due()
+        endpoint = survey.current
+        return self._restart(call, tried, endpoint) if tried else Attempt(endpoint, call, self.config.token(), endpoint.take())
+
+    def _restart(self, call: Call, tried: Sequence[Attempt], current: Endpoint) -> Attempt | None:
+        """Returns a retry or a rival, at the member that the call has tried least."""
+        first, stalled = self.endpoints.index(current), [a for a in tried if a.result is None]
+        busy = [a.endpoint for a in stalled if a.reached or monotonic() - a.began < RECONNECT_AFTER + call.wait * (a.sent < math.inf)]
+        if not (free := [e for e in self.endpoints[first:] + self.endpoints[:first] if e not in busy]):
+            return None
+        endpoint = min(free, key=lambda e: (any(a.endpoint is e for a in stalled), sum(a.endpoint is e for a in tried)))
+        if earlier := next((a for a in stalled if a.endpoint is endpoint), None):
+            if self._silent(earlier):
+                endpoint.drop_idle(earlier.node)
+            return Attempt(endpoint, call, self.config.token(), None)
         return Attempt(endpoint, call, self.config.token(), endpoint.take())
 
     def should_leave(self, attempt: Attempt) -> bool:

@@ -4,7 +4,7 @@ import collections
 import math
 import os
 import random
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from time import monotonic
 from typing import Any
 
@@ -45,12 +45,13 @@ class Transport:
             raise TrivetError({"code": "too_large", "status": 413, "detail": detail, "limit": MAX_BODY_BYTES, "outcome": "not_applied"})
         if search := router.search:
             await self._find_cluster(search, call, deadline)
-        call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
+        call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT) if call.wait else 0  # leaves time for a retry before the wait ends
         last: Problem | None = None
         failures, not_before, applied, answered = 0, 0.0, False, False
         try:
             while True:
-                self.sweep()
+                if self._stragglers:
+                    self.sweep()
                 if call.tick:
                     call.tick()
                 now = monotonic()
@@ -73,9 +74,10 @@ class Transport:
                     tried.append(attempt)
                     racing.append(attempt)
                     attempt.advance()
-                attempt = await self._next(racing, min(TICK, deadline - now, not_before - now if not_before > now else TICK))
-                if attempt is None:
-                    continue
+                if not (racing and (attempt := racing[-1]).result is not None):
+                    await self._wait(racing, (not_before if now < not_before < deadline else deadline) - now)
+                    if not (attempt := self._advance(racing)):
+                        continue
                 racing.remove(attempt)
                 if isinstance(result := attempt.result, Response):
                     router.served(attempt, tried)
@@ -134,12 +136,18 @@ class Transport:
             return {"code": "unavailable", "detail": "the process was forked during the call"}
         return None
 
-    async def _next(self, racing: Sequence[Attempt], timeout: float) -> Attempt | None:
-        """Waits for progress, and returns an attempt that has ended."""
-        if racing and racing[-1].result is not None:
-            return racing[-1]
-        sockets = [a.interest for a in racing if a.interest]
-        await self._runtime.poll(sockets, timeout if len(sockets) == len(racing) else min(timeout, 0.005))
+    def _wait(self, racing: Sequence[Attempt], timeout: float) -> Awaitable[None]:
+        """Waits for progress, for at most a tick."""
+        sockets, longest = [], TICK
+        for attempt in racing:
+            if attempt.interest:
+                sockets.append(attempt.interest)
+            else:  # a name lookup has no socket
+                longest = 0.005
+        return self._runtime.poll(sockets, timeout if timeout < longest else longest)
+
+    def _advance(self, racing: Sequence[Attempt]) -> Attempt | None:
+        """Returns an attempt that has ended."""
         if os.getpid() == self.pid:
             for attempt in racing:
                 attempt.advance()

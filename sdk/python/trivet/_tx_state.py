@@ -1,7 +1,6 @@
 """The reads and the buffered writes of one attempt of a transaction."""
 
 from asyncio import CancelledError
-from base64 import b64encode
 from collections.abc import Callable, Container, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from inspect import CORO_CREATED, getcoroutinestate
@@ -10,7 +9,7 @@ from typing import Any
 
 from ._api import Api
 from ._errors import TrivetError
-from ._json import Encoder
+from ._json import Base64, Encoder
 from ._key_ranges import KeyRange, covered_by, overlap, range_of, text_of, written_by
 from ._read_turn import ReadTurn
 from ._tx_limit import TxLimit
@@ -252,7 +251,7 @@ class TxState:
 
     def encode(self, value: object) -> str:
         """Returns a value in base64. The numbers that were read by key keep their text."""
-        return b64encode(value if isinstance(value, BINARY) else self.encoder.encode(value)).decode()
+        return Base64.of(value if isinstance(value, BINARY) else self.encoder.encode(value))
 
     def write(self, op: Fields, key: str | None = None) -> None:
         """Buffers an operation, which is a step of the key if there is one."""

@@ -105,7 +105,12 @@ def value_of(raw: dict[str, Any]) -> Any:
 
 
 def item_of(raw: dict[str, Any], remaining_ms: int | bytes | None = None) -> Item:
-    return Item(key_of(raw), value_of(raw), raw["version"], raw["create_revision"], raw["mod_revision"], seconds(remaining_ms), "evictable" in raw)
+    """Sets the fields directly, because the constructor of a frozen class takes longer than parsing a small document."""
+    fields = (item := object.__new__(Item)).__dict__
+    fields["key"], fields["value"], fields["version"] = key_of(raw), value_of(raw), raw["version"]
+    fields["create_revision"], fields["mod_revision"] = raw["create_revision"], raw["mod_revision"]
+    fields["remaining"], fields["evictable"] = None if remaining_ms is None else seconds(remaining_ms), "evictable" in raw
+    return item
 
 
 def seconds(ms: int | bytes | None) -> float | None:

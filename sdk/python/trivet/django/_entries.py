@@ -2,7 +2,6 @@
 
 import math
 import pickle
-from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from time import monotonic
@@ -11,7 +10,7 @@ from typing import Any
 from .._api import Parameters
 from .._calls import MAX_OPERATIONS, Calls
 from .._errors import TrivetError
-from .._json import encode
+from .._json import Base64, encode
 from .._runtime import TICK, T
 from .._values import Item, key_of
 from ._cache_keys import Key
@@ -77,7 +76,7 @@ class Entries:
         key, value, evictable = entries[0]
         if len(values) > 1 or len(value) < _RAW_BYTES or (timeout is not None and timeout <= 0):
             puts = [
-                expiring({"op": "put", "key": k, "value64": b64encode(v).decode(), "evictable": mark}, timeout)
+                expiring({"op": "put", "key": k, "value64": Base64.of(v), "evictable": mark}, timeout)
                 for k, v, mark in entries
             ]
             only_if = [] if if_revision is None else [unchanged(key, if_revision)]
