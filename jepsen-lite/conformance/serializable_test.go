@@ -163,7 +163,7 @@ func generateOperations(random *rand.Rand) (ops attempt) {
 
 // transact runs and records one transaction, whose function may throw at its end.
 func (w *workload) transact(instance any, ops attempt, throws bool) error {
-	t := &transaction{began: w.clock.Add(1), writes: !throws && slices.ContainsFunc(ops, func(op operation) bool { return !op.reads() })}
+	t := &transaction{began: w.clock.Add(1)}
 	w.mu.Lock()
 	markerKey := fmt.Sprint(markers, len(w.history))
 	w.history = append(w.history, t)
@@ -172,6 +172,7 @@ func (w *workload) transact(instance any, ops attempt, throws bool) error {
 	_, err := w.do(w.ctx, call{On: instance, Method: "transaction", function: func(tx any) (_ any, f *failure) {
 		a := slices.Clone(ops)
 		t.attempts = append(t.attempts, a)
+		t.writes = !throws && slices.ContainsFunc(a, func(op operation) bool { return !op.reads() })
 		var err error
 		for i := 0; i < len(a) && err == nil; i++ {
 			on := tx
@@ -179,6 +180,11 @@ func (w *workload) transact(instance any, ops attempt, throws bool) error {
 				on = instance
 			}
 			a[i].Saw, err = a[i].execute(w.ctx, w.driver, on)
+			// A get fails if it shows that an earlier insert or require will. The reads before it must still be consistent.
+			if f, failed := errors.AsType[*failure](err); failed && (f.Code == "key_exists" || f.Code == "key_not_found") {
+				t.attempts[len(t.attempts)-1], t.writes = a[:i], false
+				return nil, thrown("on purpose")
+			}
 		}
 		if err == nil && t.writes {
 			_, err = w.do(w.ctx, call{On: tx, Method: "put", Args: []any{markerKey, len(t.attempts)}})
