@@ -76,7 +76,7 @@ func TestHandWrittenEncoderCoversAllProtoFields(t *testing.T) {
 		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease", "expires_at_ms", "evictable", "ttl_pauses", "ttl_ends_at_ms"}, []string{"keep_value"}},
 		{new(trivetpb.Precondition), []string{"kind", "mod_revision"}, nil},
 		{new(trivetpb.TxnOp), []string{"if", "then", "else"}, nil},
-		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field", "unchanged"}, []string{"or_missing"}},
+		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field", "unchanged"}, []string{"or_missing", "where"}},
 	} {
 		message := known.message.ProtoReflect().Descriptor()
 		var fields []string

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+
 	"pgregory.net/rapid"
 
 	"trivet/internal/trivetpb"
@@ -24,14 +26,12 @@ func (w *modelWork) countSteps(t *trivetpb.TxnOp) {
 	for _, op := range ops {
 		if op.GetTxn() != nil {
 			w.countSteps(op.GetTxn())
-		} else if key := string(op.Key()); modelWritesOne(op) {
-			if w.steps[key] == nil {
-				w.steps[key] = &modelSteps{}
+		} else if modelWritesOne(op) {
+			s := cmp.Or(w.steps[string(op.Key())], &modelSteps{})
+			if s.all++; op.GetDelete() != nil {
+				s.deletes++
 			}
-			w.steps[key].all++
-			if op.GetDelete() != nil {
-				w.steps[key].deletes++
-			}
+			w.steps[string(op.Key())] = s
 		}
 	}
 }
@@ -43,16 +43,15 @@ func (w *modelWork) step(op *trivetpb.Op) *trivetpb.Result {
 			return fail(trivetpb.Code_DUPLICATE_KEY)
 		}
 	}
-	key := string(op.Key())
-	s := w.steps[key]
+	s := w.steps[string(op.Key())]
 	if !modelWritesOne(op) || s.deletes == s.all {
 		return w.do(op)
 	}
 	changed := w.changed
 	r := w.simple(op)
 	s.done++
-	_, exists := w.state[key]
-	_, existed := w.states[w.revision][key]
+	_, exists := w.state[string(op.Key())]
+	_, existed := w.states[w.revision][string(op.Key())]
 	w.changed = changed || !s.between() && (exists || existed)
 	w.setRevision(r)
 	return r

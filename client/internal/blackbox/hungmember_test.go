@@ -112,6 +112,11 @@ var longCalls = map[string]longCall{
 			_, err := c.IndexReport(ctx, "i", 0)
 			return ignore(err, client.ErrIndexNotFound)
 		}},
+	"scan": {sender: "attempt.go allowScan", pattern: "where=",
+		call: func(ctx context.Context, c *client.Client, _ []byte, _ func()) error {
+			_, err := c.Count(ctx, client.Prefix("documents/"), client.Where("/a", "is_null"))
+			return err
+		}},
 	"membership": {sender: "membership.go changeMembers", pattern: "/promote",
 		call: func(ctx context.Context, c *client.Client, _ []byte, _ func()) error {
 			_, err := c.PromoteMember(ctx, "n1")
