@@ -264,6 +264,11 @@ bench-capacity: trivet ## measure the gets per second of one, three and five mem
 	cd tools/bench && $(GO) build -o ../../bin/bench-capacity ./capacity
 	bin/bench-capacity $(ARGS)
 
+.PHONY: bench-clients
+bench-clients: trivet ## time conditions and bulk changes (ARGS=where), or gets between zones (ARGS=zones), through each client
+	tools/scripts/sdk-tools && cd tools/bench && $(GO) build -o ../../bin/bench-clients ./clients
+	bin/bench-clients $(ARGS)
+
 .PHONY: bench-optimizations
 bench-optimizations: ## measure the gain of each optimization by turning it off; see docs/design/optimizations.md (ARGS="-loads pool io-uring")
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet

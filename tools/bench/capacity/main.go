@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	instances  = 12
+	maxClients = 96
 	keys       = 500
 	valueBytes = 256
 )
@@ -35,13 +35,17 @@ var (
 
 	sizes   = []int{1, 3, 5}
 	bounded = []client.GetOption{client.MaxStaleness(100 * time.Millisecond)}
-	loads   = []workload{{"Linearizable", 1, nil}, {"Linearizable", 16, nil}, {"Bounded", 1, bounded}, {"Bounded", 16, bounded}}
+	loads   = []workload{
+		{"Linearizable", 12, 1, nil}, {"Linearizable", 12, 16, nil}, {"Linearizable", maxClients, 1, nil},
+		{"Bounded", 12, 1, bounded}, {"Bounded", 12, 16, bounded},
+	}
 )
 
 // A workload is a row of the table.
 type workload struct {
 	reads   string
-	callers int // in each instance
+	clients int
+	callers int // in each client
 	options []client.GetOption
 }
 
@@ -74,9 +78,9 @@ func run(ctx context.Context) error {
 		}
 	}
 	fmt.Println("Gets per second: the median run, and the worst in parentheses.")
-	fmt.Println("| Reads | Callers per client | One member | Three | Five |\n| --- | ---: | ---: | ---: | ---: |")
+	fmt.Println("| Reads | Clients | Callers per client | One member | Three | Five |\n| --- | ---: | ---: | ---: | ---: | ---: |")
 	for row, w := range loads {
-		fmt.Printf("| %s | %d |", w.reads, w.callers)
+		fmt.Printf("| %s | %d | %d |", w.reads, w.clients, w.callers)
 		for _, members := range sizes {
 			sorted := slices.Sorted(slices.Values(rates[cell{members, row}]))
 			fmt.Printf(" %.0f (%.0f) |", sorted[len(sorted)/2], sorted[0])
@@ -106,7 +110,7 @@ func measure(ctx context.Context, members int) (rates []float64, err error) {
 		return nil, err
 	}
 
-	pool := make([]*client.Client, instances)
+	pool := make([]*client.Client, maxClients)
 	for i := range pool {
 		if pool[i], err = client.Open(ctx, client.Config{Endpoints: c.URLs()}); err != nil {
 			return nil, err
@@ -129,8 +133,8 @@ func measure(ctx context.Context, members int) (rates []float64, err error) {
 	}
 
 	for _, w := range loads {
-		loop := load.Closed{Callers: instances * w.callers, Do: func(ctx context.Context, caller int) error {
-			_, err := pool[caller%instances].Get(ctx, load.Key(rand.IntN(keys)), w.options...)
+		loop := load.Closed{Callers: w.clients * w.callers, Do: func(ctx context.Context, caller int) error {
+			_, err := pool[caller%w.clients].Get(ctx, load.Key(rand.IntN(keys)), w.options...)
 			return err
 		}}
 		var sample load.Sample

@@ -87,6 +87,13 @@ func (s *servers) address(o Options, server int) string {
 	return s.remote(s.api[server])
 }
 
+func (s *servers) AddressesFrom(zone int) (addresses []string) {
+	for server := range s.api {
+		addresses = append(addresses, s.address(Options{Instance: zone}, server))
+	}
+	return addresses
+}
+
 func (s *servers) urls(scheme string) (urls []string) {
 	for _, port := range s.api {
 		urls = append(urls, scheme+"://"+loopback(port))

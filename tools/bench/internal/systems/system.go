@@ -28,6 +28,8 @@ type Env struct {
 type Cluster interface {
 	// Endpoints returns the URLs for clients.
 	Endpoints() []string
+	// AddressesFrom returns the addresses at which a client in a zone reaches the servers.
+	AddressesFrom(zone int) []string
 	// PIDs returns the processes of all servers.
 	PIDs() []int
 	// PIDsByServer returns the same processes, grouped by server.
