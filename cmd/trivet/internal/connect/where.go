@@ -56,11 +56,18 @@ func (f *WhereFlags) Conditions() (where client.Conditions, err error) {
 
 var conditionPattern = regexp.MustCompile(`(?s)^(.+?)(?:\s*(==|!=|<=|>=|<|>)|\s+(in|prefix|contains|is_null|is_not_null)\b)\s*(.*)$`)
 
+// expressionPattern finds the rest of an SQL expression in a field. No document has such a field, so is_null would
+// select all of them.
+var expressionPattern = regexp.MustCompile(`(?i)=|(^|\s)(and|or|not)(\s|$)`)
+
 // addCondition parses the value of a flag. convert, unless nil, is applied to the decoded operand.
 func addCondition(where client.Conditions, flag, text string, convert func(any) (any, error)) (client.Conditions, error) {
 	m := conditionPattern.FindStringSubmatch(text)
 	if m == nil {
 		return where, cli.Failf(cli.ExitUsage, "--%s: %q is not FIELD OP JSON, where OP is ==, !=, <, <=, >, >=, in, prefix, contains, is_null or is_not_null", flag, text)
+	}
+	if expressionPattern.MatchString(m[1]) {
+		return where, cli.Failf(cli.ExitUsage, `--%s: %q is not a field: give one condition in each flag, without "and", "or", "not" or "="`, flag, m[1])
 	}
 	if err := cli.CheckDots(flag, m[1]); err != nil {
 		return where, err
