@@ -6,7 +6,8 @@
 
 /** Follows every byte. */
 const last = '\u0100';
-const writes = ['put', 'delete', 'patch', 'add', 'touch'];
+const changes = ['put', 'delete', 'patch', 'add'];
+const writes = [...changes, 'touch'];
 
 /** @type {(a: KeyRange, b: KeyRange) => boolean} */
 export const overlap = (a, b) => a[0] < b[1] && b[0] < a[1];
@@ -22,6 +23,9 @@ export const textOf = (bound) => Buffer.from(bound, 'latin1').toString();
 
 /** Returns the ranges that an operation may write. @type {(op: unknown) => KeyRange[]} */
 export const writtenBy = (op) => rangesOf(op, writes);
+
+/** Is `writtenBy` without touches, which normally keep a key's revision. @type {(op: unknown) => KeyRange[]} */
+export const changedBy = (op) => rangesOf(op, changes);
 
 /** Is `writtenBy` with the keys that the operation requires. @type {(op: unknown) => KeyRange[]} */
 export const usedBy = (op) => rangesOf(op, [...writes, 'require']);

@@ -1,10 +1,9 @@
 // Refuses a write that the function of a transaction makes through the client to what it has read through its `tx`. The
 // transaction would conflict with that write, and repeat it in every attempt.
 /** @import { Api } from './api.js' */
-/** @import { KeyRange } from './key-ranges.js' */
 /** @import { TxState } from './tx-state.js' */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { writtenBy } from './key-ranges.js';
+import { changedBy } from './key-ranges.js';
 
 /**
  * The attempts whose functions enclose the running code. A socket or a timer inherits this list and may keep it for
@@ -23,11 +22,4 @@ export async function runWithin(state, body) {
 export function refuseOutsideWrites(api, ops) {
   // Another client may belong to another cluster.
   for (const state of running.getStore() ?? []) if (state.api === api) state.refuseOutside(ops.flatMap(changedBy));
-}
-
-/** Is `writtenBy` without touches, which normally keep a key's revision. @type {(op: unknown) => KeyRange[]} */
-function changedBy(op) {
-  const fields = /** @type {Record<string, unknown>} */ (op ?? {});
-  if (fields.op === 'txn') return [fields.then, fields.else].flat().flatMap(changedBy);
-  return fields.op === 'touch' ? [] : writtenBy(op);
 }

@@ -12,7 +12,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { encodeTxn, encodeValue, hasInexactNumber, itemOf, parse, parseNumbersAsText, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
-import { coveredBy, overlap, rangeOf, textOf, usedBy, writtenBy } from './key-ranges.js';
+import { changedBy, coveredBy, overlap, rangeOf, textOf, usedBy, writtenBy } from './key-ranges.js';
 import { originalNumbers } from './numbers.js';
 import { runWithin } from './outside-writes.js';
 import { now, pause } from './time.js';
@@ -220,6 +220,11 @@ export class TxState {
   /** Reports whether an operation may write the key. @param {string} key */
   writes(key) {
     return this.buffered(key) !== undefined || this.#inOps(key, writtenBy);
+  }
+
+  /** Is `writes` without touches. @param {string} key */
+  changes(key) {
+    return this.buffered(key) !== undefined || this.#inOps(key, changedBy);
   }
 
   /** Reports whether an operation may write to what a read has covered. @param {string} name */

@@ -135,6 +135,18 @@ test('a write stays after the operations that preceded it, if others are inserte
   );
 });
 
+test('an update can touch its key and return a new value, but not write it twice', async () => {
+  const [, a] = newKeys();
+  const updateWith = (op) =>
+    trivet.update(a, (n, tx) => {
+      tx.ops.push({ ...op, key: a });
+      return n + 1;
+    });
+  await trivet.put(a, 1, { ttl: '1h' });
+  assert.equal(await updateWith({ op: 'touch' }), 2);
+  await assert.rejects(updateWith({ op: 'add', delta: 5 }), /also returned a new value/);
+});
+
 test('a replay keeps the digits that a double would lose', async () => {
   const [, a, b] = newKeys();
   await trivet.put(a, Buffer.from('{"price":1.10,"sizes":[2.0],"n":9007199254740992}'));
