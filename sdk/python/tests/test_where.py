@@ -10,6 +10,7 @@ from decimal import Decimal
 from unittest import mock
 
 from trivet import AsyncClient, CallInfo, Client
+from trivet._api import target
 
 
 class WhereTest(unittest.TestCase):
@@ -40,6 +41,18 @@ class WhereTest(unittest.TestCase):
             self.assertEqual(self.client.count(self.prefix, where=where), expected)
         self.assertEqual(self.calls[-1].examined, 5)
         self.assertRaisesRegex(TypeError, "prefix is None", self.client.count, None)
+
+    def test_a_count_with_conditions_lets_the_member_scan_for_its_whole_timeout(self) -> None:
+        self.client.create_index(self.name, prefix=self.prefix, fields=[{"field": "/n", "type": "decimal"}])
+        self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.name}")
+        where = [("/other", "is_null")]
+        with mock.patch("trivet._api.target", wraps=target) as targets:
+            self.client.count(self.prefix, where=where, timeout=30)
+            self.client.count(self.prefix, where=where, timeout=3600)
+            self.client.query_page(self.name, where=where, count=True)
+            self.client.query_page(self.name, where=where)
+        sent = [call.args[1].get("timeout") for call in targets.call_args_list]
+        self.assertEqual(sent, ["30000ms", "60000ms", "60000ms", None])
 
     def test_a_naive_time_and_an_iterator_of_conditions_are_refused(self) -> None:
         with self.assertRaisesRegex(ValueError, "time zone"):

@@ -10,13 +10,19 @@ from uuid import UUID
 from ._api import Api
 from ._arguments import check_naturals, escape_name
 from ._conditions import OMITTED, given
-from ._values import Duration, Page, item_of, present
+from ._values import Duration, Page, duration, item_of, present
 from ._where import Condition, encode_where, time_positions
 
 PAGE_SIZE = 1000
 LARGEST_PAGE = 10_000
 PAGE_BYTES = 4 << 20
+LONGEST_SCAN = 60.0  # the longest timeout that a member accepts
 Scalar = str | int | float | bool | Decimal | UUID | date
+
+
+def scan_timeout(api: Api, timeout: Duration | None) -> str | None:
+    """A count with a filter scans in one request, which the member's default timeout must not cut short."""
+    return duration(min(max(api.timeout(timeout), 0.001), LONGEST_SCAN))
 
 
 class Reader:
@@ -77,7 +83,10 @@ class Query:
             "paged": True,
             "max_staleness": self._max_staleness,
         }
-        page = await reader._api.json("POST", self._path, {"values": "json"}, body, **options)
+        query: dict[str, str | None] = {"values": "json"}
+        if "where" in body and "count" in body:
+            query["timeout"] = scan_timeout(reader._api, options.get("timeout"))
+        page = await reader._api.json("POST", self._path, query, body, **options)
         self._first_only = {}
         return reader._checked(page)
 
