@@ -140,7 +140,14 @@ func TestSimALeaderThatLosesJumboFramesIsReplaced(t *testing.T) {
 	})
 }
 
+// About one run in forty does not reach the fault, so the scenario is repeated.
 func TestSimTwoVotersThatLoseLargePacketsDoNotAlternateAsLeader(t *testing.T) {
+	for range longtest.Size(1, 4) {
+		loseLargePacketsOfTwoVoters(t)
+	}
+}
+
+func loseLargePacketsOfTwoVoters(t *testing.T) {
 	runSim(t, 5, nearPeers, func(s *sim) {
 		s.converge()
 		_, err := s.leader().Transfer(s.t.Context(), "n1")
