@@ -54,6 +54,12 @@ class WhereTest(unittest.TestCase):
         sent = [call.args[1].get("timeout") for call in targets.call_args_list]
         self.assertEqual(sent, ["30000ms", "60000ms", "60000ms", None])
 
+    def test_a_slow_count_gets_no_second_attempt(self) -> None:
+        self.client.put(self.prefix + "large", {"n": [1] * 400_000 + [2]})
+        with mock.patch("trivet._router.Balancer._limit", return_value=0.05):
+            self.assertEqual(self.client.count(self.prefix, where=[("/n", "contains", 2)] * 12), 1)
+        self.assertEqual(self.calls[-1].failed_attempts, 0)
+
     def test_a_naive_time_and_an_iterator_of_conditions_are_refused(self) -> None:
         with self.assertRaisesRegex(ValueError, "time zone"):
             self.client.delete_all(self.prefix, where=[("/at", "<", datetime(2030, 5, 1))])

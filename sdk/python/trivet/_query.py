@@ -7,7 +7,7 @@ from time import monotonic
 from typing import Any
 from uuid import UUID
 
-from ._api import Api
+from ._api import Api, Parameters
 from ._arguments import check_naturals, escape_name
 from ._conditions import OMITTED, given
 from ._values import Duration, Page, duration, item_of, present
@@ -20,9 +20,14 @@ LONGEST_SCAN = 60.0  # the longest timeout that a member accepts
 Scalar = str | int | float | bool | Decimal | UUID | date
 
 
-def scan_timeout(api: Api, timeout: Duration | None) -> str | None:
-    """A count with a filter scans in one request, which the member's default timeout must not cut short."""
-    return duration(min(max(api.timeout(timeout), 0.001), LONGEST_SCAN))
+def scan_limits(api: Api, timeout: Duration | None) -> tuple[Parameters, dict[str, Any]]:
+    """Returns the parameters and the options of a count with conditions, which may scan for its whole timeout.
+
+    As a wait, it stays with a healthy member. Another attempt would start the scan again, and slow down the first.
+    """
+    total = api.timeout(timeout)
+    scan = min(max(total, 0.001), LONGEST_SCAN)
+    return {"timeout": duration(scan)}, {"wait": scan, "timeout": total - scan}
 
 
 class Reader:
@@ -83,10 +88,9 @@ class Query:
             "paged": True,
             "max_staleness": self._max_staleness,
         }
-        query: dict[str, str | None] = {"values": "json"}
-        if "where" in body and "count" in body:
-            query["timeout"] = scan_timeout(reader._api, options.get("timeout"))
-        page = await reader._api.json("POST", self._path, query, body, **options)
+        scans = "where" in body and "count" in body
+        scan, limits = scan_limits(reader._api, options.get("timeout")) if scans else ({}, {})
+        page = await reader._api.json("POST", self._path, {"values": "json", **scan}, body, **options | limits)
         self._first_only = {}
         return reader._checked(page)
 
