@@ -11,6 +11,7 @@ export const invalid = (name, expected, value) =>
 
 /** @type {(value: unknown, least: bigint, most: bigint) => boolean} */
 function isInteger(value, least, most) {
+  if (typeof value === 'number' && Number.isSafeInteger(value)) return value >= least && value <= most;
   if (typeof value === 'object' || !/^[-+]?\d+$/.test(String(value))) return false;
   const exact = BigInt(String(value));
   return exact >= least && exact <= most;
@@ -46,8 +47,9 @@ const typesByName = new Map([
 
 /** Checks the arguments that are not null or undefined. @param {object} named */
 export function checkTypes(named) {
-  for (const [name, value] of Object.entries(named)) {
+  for (const name of Object.keys(named)) {
     const type = typesByName.get(name);
+    const value = /** @type {Record<string, unknown>} */ (named)[name];
     if (type && value !== undefined && value !== null && !type[1](value)) throw invalid(name, type[0], value);
   }
 }

@@ -24,7 +24,8 @@ function lacksValue(name, value, kind, all) {
 /** Checks the fields of one object. @type {(fields: object, kind?: Kind) => void} */
 export function requireValues(fields, kind) {
   const all = 'all' in fields && String(fields.all) === 'true';
-  for (const [name, value] of Object.entries(fields)) {
+  for (const name of Object.keys(fields)) {
+    const value = /** @type {Record<string, unknown>} */ (fields)[name];
     if (!lacksValue(name, value, kind, all)) continue;
     const state = value === undefined || value === null ? value : 'empty';
     throw new TypeError(`${name} is ${state}: give it a value${advice(name, kind)}`);

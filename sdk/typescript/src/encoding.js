@@ -11,8 +11,11 @@ const maxDepth = 32;
 /** The compiler's library lacks the access to source text. */
 const json = /** @type {{parse: (text: string, reviver: Reviver) => never, rawJSON: (text: string) => object}} */ (/** @type {unknown} */ (JSON));
 
-/** Matches the start of every integer beyond 2^53, but hardly any lease ID, fraction or digits within a string. */
-const largeInteger = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/;
+/**
+ * Matches the start of every integer beyond 2^53, but hardly any lease ID, fraction or digits within a string. It begins
+ * with digits that are spelled out, and only then looks behind them, because V8 can then skip most of a text.
+ */
+const largeInteger = /\d\d\d\d\d\d\d\d\d{8}(?<=(?:^|[\s:,[])-?\d{16})(?:\d|(?<=9\d{15}))/;
 
 /** @type {<T>(text: string) => T} */
 export function parse(text) {
@@ -98,7 +101,7 @@ export function encodeValue(value, numberText) {
 /** Escapes a path segment, so that no proxy resolves its dots. @param {string} name */
 export function segment(name) {
   if (typeof name !== 'string') throw new TypeError(`a key or name must be a string, not ${typeof name}`);
-  return encodeURIComponent(name).replace(/^\.\.?$/, (dots) => '%2E'.repeat(dots.length));
+  return name === '.' || name === '..' ? '%2E'.repeat(name.length) : encodeURIComponent(name);
 }
 
 /** Returns an option's value as the API expects it. @type {(value: Duration | null | undefined, option?: string) => string | undefined} */

@@ -27,7 +27,7 @@ export function followGuard(guard, result) {
   result.catch((error) => hasCode(error, 'guard_failed') && failedGuards.add(guard));
 }
 
-const newKey = () => nonce().update(randomUUID()).digest('base64url');
+const newKey = () => nonce(randomUUID(), 'base64url');
 
 /** @type {(api: Api, name: string, options: ApiOptions & {ttl?: number, owner?: string}) => Promise<Lock>} */
 export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, signal }) {

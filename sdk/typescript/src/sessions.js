@@ -20,7 +20,7 @@
  * @property {(error: unknown) => unknown} failed Learns from a write's error, and returns the error for its caller.
  * @property {(responseBytes?: number) => void} release Frees the session. The size is given if the request succeeded.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
 import { now } from './time.js';
@@ -37,8 +37,11 @@ const smallResponseBytes = 1024;
 const largeResponseBytes = 64 * 1024;
 const ladenIdleTime = 1000;
 
-/** Returns a hash that differs between clones of a process, whose random numbers may not. */
-export const nonce = () => createHash('sha256').update(`${process.hrtime.bigint()} ${Date.now()} ${process.pid} ${Math.random()}`);
+/**
+ * Returns a hash of a text that differs between clones of a process, whose random numbers may not.
+ * @type {(text: string, encoding: 'hex' | 'base64url') => string}
+ */
+export const nonce = (text, encoding) => hash('sha256', `${process.hrtime.bigint()} ${Date.now()} ${process.pid} ${Math.random()}${text}`, encoding);
 
 /**
  * Numbers each write in a session, so that the cluster applies it once however often it is sent.
@@ -78,8 +81,8 @@ export class Sessions {
     while (!taken) taken = this.#take() ?? await this.#open(call);
     const session = taken, pool = this.#idle, sent = Date.now(), sentMonotonic = now();
     session.step = Math.max(session.step + 1, Math.min(sent - session.opened, lastStep));
-    const hash = nonce().update(call.method + call.path).update(content).digest().readUInt32LE();
-    const seq = session.step * 2 ** 32 + hash % (2 ** 32 - writes);
+    const digest = nonce(call.method + call.path + hash('sha256', content), 'hex');
+    const seq = session.step * 2 ** 32 + parseInt(digest.slice(0, 8), 16) % (2 ** 32 - writes);
     let lost = false;
     return {
       session: session.id, seq,

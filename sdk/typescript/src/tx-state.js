@@ -416,7 +416,10 @@ function checkKey(key) {
 function copy(value) {
   if (typeof value !== 'object' || value === null) return value;
   if (Array.isArray(value)) return value.map(copy);
-  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, copy(each)]));
+  // Spreading copies a whole object at once, and keeps a field named __proto__ as an ordinary one.
+  const fields = /** @type {Record<string, unknown>} */ ({ ...value });
+  for (const name of Object.keys(fields)) if (typeof fields[name] === 'object') fields[name] = copy(fields[name]);
+  return fields;
 }
 
 /** @type {(text: string) => Read} */
