@@ -15,6 +15,7 @@ import { Batcher } from './batcher.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, orMissing, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
+import { headerOf } from './headers.js';
 import { observe, trace } from './hooks.js';
 import { followGuard } from './lock.js';
 import { operationOf } from './operation.js';
@@ -72,7 +73,7 @@ export class Api {
       } finally {
         batcher.learn(1, attempt?.body.length ?? 0, attempt?.began ?? began, Infinity); // one impatient call must not shrink the batches of others
       }
-      const result = /** @type {OpResult} */ (parse(attempt.body.toString())), remaining = attempt.response?.headers['trivet-remaining'];
+      const result = /** @type {OpResult} */ (parse(attempt.body.toString())), remaining = headerOf(attempt.response, 'trivet-remaining');
       if (remaining !== undefined) result.remaining_ms = Number(remaining);
       return result;
     };

@@ -4,6 +4,7 @@
 import http from 'node:http';
 import https from 'node:https';
 import { parse } from './encoding.js';
+import { headerOf } from './headers.js';
 import { Pool } from './pool.js';
 import { now } from './time.js';
 
@@ -65,11 +66,11 @@ export class Member {
   get admitted() { return this.cluster === '' || this.cluster === this.config.timeline.id; }
 
   /** Learns from a response which cluster is here. Returns an explanation if it is the wrong one. @param {http.IncomingMessage} response */
-  identify({ headers, statusCode = 0 }) {
-    const cluster = String(headers['trivet-cluster'] ?? ''), { timeline } = this.config;
+  identify(response) {
+    const cluster = headerOf(response, 'trivet-cluster') ?? '', { statusCode = 0 } = response, { timeline } = this.config;
     if (cluster) this.cluster = cluster;
     else if (statusCode < 500) this.cluster ??= ''; // a proxy may hide the header, or answer probes itself
-    if (timeline.accepts(cluster, headers)) return undefined;
+    if (timeline.accepts(cluster, response)) return undefined;
     return `the member at ${this.url.host} belongs to cluster ${cluster}, which was not recovered or restored from this client's cluster ${timeline.id}: `
       + 'check the endpoints, or open a new client to use that cluster';
   }
@@ -266,10 +267,10 @@ export class Attempt {
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
-      member.responded('trivet-stopping' in response.headers);
+      member.responded(headerOf(response, 'trivet-stopping') !== undefined);
       const status = response.statusCode ?? 0, ok = (status < 300 || status === 304) && !isForeignPage(call, response);
       const { socket } = response;
-      if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);
+      if (member.balanced) nodes.set(socket, this.node = headerOf(response, 'trivet-node'));
       const foreign = member.identify(response);
       if (foreign) {
         // Another cluster knows none of this client's sessions. Behind a balancer, a new connection may reach the right one.
@@ -341,7 +342,7 @@ function targetOf({ path, commitTimeout, maxStaleness }, timeline) {
 }
 
 /** Reports whether another server, such as a login page, has responded in a member's place. @type {(call: Call, response: http.IncomingMessage) => boolean} */
-const isForeignPage = ({ path }, { headers }) => !headers['trivet-node'] && Boolean(headers['content-type']?.startsWith('text/')) && path.startsWith('/v1/');
+const isForeignPage = ({ path }, response) => !headerOf(response, 'trivet-node') && Boolean(response.headers['content-type']?.startsWith('text/')) && path.startsWith('/v1/');
 
 /** @type {(status: number, text: string) => Problem} */
 function problemOf(status, text) {

@@ -1,4 +1,5 @@
-/** @import { IncomingHttpHeaders } from 'node:http' */
+/** @import { IncomingMessage } from 'node:http' */
+import { headerOf } from './headers.js';
 
 /** Lower than any revision that a recovery has raised to the wall clock. Lower ones do not show which cluster is later. */
 const minJumpedRevision = 2 ** 48;
@@ -20,7 +21,7 @@ export class Timeline {
 
   /**
    * Notes a revision, unless the client has left its cluster.
-   * @param {IncomingHttpHeaders[string]} cluster absent if a proxy hides it
+   * @param {string | undefined} cluster absent if a proxy hides it
    * @param {number} revision
    */
   saw(cluster, revision) {
@@ -30,11 +31,11 @@ export class Timeline {
   /**
    * Reports whether a response may be from this cluster, or is from a successor, to which it then moves.
    * @param {string} cluster empty if a proxy hides it
-   * @param {IncomingHttpHeaders} headers
+   * @param {IncomingMessage} response
    */
-  accepts(cluster, headers) {
-    const ancestors = String(headers['trivet-recovered-from'] ?? '');
-    const revision = Number(headers['trivet-revision']) || 0;
+  accepts(cluster, response) {
+    const ancestors = headerOf(response, 'trivet-recovered-from') ?? '';
+    const revision = Number(headerOf(response, 'trivet-revision')) || 0;
     this.id ||= cluster;
     if (cluster && cluster !== this.id) {
       if (!this.#precedes(cluster, ancestors.split(', '), revision)) return false;

@@ -12,6 +12,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { encodeTxn, encodeValue, hasInexactNumber, itemOf, parse, parseNumbersAsText, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
+import { headerOf } from './headers.js';
 import { changedBy, coveredBy, overlap, rangeOf, textOf, usedBy, writtenBy } from './key-ranges.js';
 import { originalNumbers } from './numbers.js';
 import { runWithin } from './outside-writes.js';
@@ -260,7 +261,7 @@ export class TxState {
     const options = { ...this.limits(), query: { values: 'json' }, repeatable: true };
     if (keys.length === 1) {
       const found = await this.api.send('GET', `/v1/kv/${segment(keys[0] ?? '')}`, options).catch(orMissing);
-      const remaining = found?.response?.headers['trivet-remaining'];
+      const remaining = headerOf(found?.response, 'trivet-remaining');
       const read = found ? readOf(found.body.toString()) : {};
       if (read.raw && remaining !== undefined) read.raw.remaining_ms = Number(remaining);
       this.responses++;

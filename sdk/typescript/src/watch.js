@@ -5,6 +5,7 @@
 /** @typedef {{type: string, revision: number, items: RawItem[], events: RawEvent[], problem: Problem}} Frame */
 import { itemOf, keyOf, parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
+import { headerOf } from './headers.js';
 import { firstOf, now, pause, tick } from './time.js';
 
 /** Members send progress every 3 s, and the API promises it every 10 s. */
@@ -46,7 +47,7 @@ async function* follow(api, { key, prefix, after, signal, onError = (error) => c
           if (frame.problem.code === 'compacted') throw new TrivetError(frame.problem);
           break;
         }
-        if (type === 'synced' || type === 'change') api.transport.config.timeline.saw(attempt.response?.headers['trivet-cluster'], revision);
+        if (type === 'synced' || type === 'change') api.transport.config.timeline.saw(headerOf(attempt.response, 'trivet-cluster'), revision);
         if (type === 'items') for (const raw of frame.items) items.push(itemOf(raw));
         if (type === 'synced' && position === undefined) yield { type: 'snapshot', revision, items };
         if (type === 'change') {

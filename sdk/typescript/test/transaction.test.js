@@ -147,6 +147,19 @@ test('an update can touch its key and return a new value, but not write it twice
   await assert.rejects(updateWith({ op: 'add', delta: 5 }), /also returned a new value/);
 });
 
+test('a get copies every level of a document, also a field named __proto__', async () => {
+  const [, a] = newKeys();
+  const text = '{"items":[{"n":1}],"__proto__":{"n":1}}';
+  await trivet.put(a, Buffer.from(text));
+  const seen = await trivet.transaction(async (tx) => {
+    const { value } = await tx.get(a);
+    value.items[0].n++;
+    Object.getOwnPropertyDescriptor(value, '__proto__').value.n++;
+    return (await tx.get(a)).value;
+  });
+  assert.equal(JSON.stringify(seen), text);
+});
+
 test('a replay keeps the digits that a double would lose', async () => {
   const [, a, b] = newKeys();
   await trivet.put(a, Buffer.from('{"price":1.10,"sizes":[2.0],"n":9007199254740992}'));
