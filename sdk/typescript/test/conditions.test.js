@@ -42,7 +42,7 @@ const exceptions = {
   'It says how to store a write, not whether to apply it': `ttl ttlIfNew ttlPauses ttl_pauses expiresAt expires_at keepTtl keep_value keep_lease lease delay runAt
     ttl_ends_at run_at group error owner`,
   'It has a safe default': `timeout signal wait strict onError concurrency maxAttempts visibility jobTimeout grace
-    backoff maxBackoff ordered max_attempts skip_suspects`,
+    backoff maxBackoff maxStaleness ordered max_attempts skip_suspects`,
   'It is required, so the client or the member refuses the request without it':
     'op key key64 value value64 json delta field fields queue index id receipt',
   'Without it, the request does less': 'then else add',
