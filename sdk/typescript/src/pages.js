@@ -62,19 +62,22 @@ export async function count(api, prefix, options) {
   requirePrefix(prefix);
   const limits = forRead(options, 'where');
   const conditions = encodeWhere(options.where);
-  const scan = conditions && { where: stringify(conditions), timeout: scanTimeout(api, limits.timeout) };
-  const query = { prefix, count_only: true, ...scan };
+  const scan = conditions && scanLimits(api, limits.timeout);
+  const query = { prefix, count_only: true, where: conditions && stringify(conditions), timeout: duration(scan?.wait) };
   /** @type {{count: number}} */
-  const counted = await api.operate('GET', '/v1/kv', { ...limits, slow: Boolean(scan), query });
+  const counted = await api.operate('GET', '/v1/kv', { ...limits, ...scan, query });
   return counted.count;
 }
 
 /**
- * A count with a filter scans in one request, which the member's default timeout must not cut short.
- * @type {(api: Api, timeout?: number) => string | undefined}
+ * A count with a filter scans in one request, which the member's default timeout must not cut short. As a wait, it
+ * stays with a healthy member. Another attempt would start the scan again, and slow down the first.
+ * @type {(api: Api, timeout?: number) => {wait: number, timeout: number}}
  */
-const scanTimeout = (api, timeout = api.transport.config.timeout) =>
-  duration(Math.min(Math.max(timeout, 1), longestScan));
+function scanLimits(api, timeout = api.transport.config.timeout) {
+  const wait = Math.min(Math.max(timeout, 1), longestScan);
+  return { wait, timeout: timeout - wait };
+}
 
 /** Sends one request of a listing. @type {(api: Api, query: NonNullable<ApiOptions['query']>, limits: ApiOptions) => Promise<Listed>} */
 export function listPage(api, query, limits) {
@@ -137,14 +140,14 @@ async function requestPage(api, index, query, onCheck) {
   const body = { ...positional, where: encodeWhere(where), check: onCheck && true, ...rest };
   body.limit &&= Math.min(body.limit, largestPage);
   const limits = forRead({ timeout, signal, maxStaleness });
-  const slow = Boolean(body.where && body.count);
+  const scan = body.where && body.count ? scanLimits(api, limits.timeout) : undefined;
   /** @type {RawPage & {check: string}} */
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
     ...limits,
     op: 'query',
     subject: index,
-    slow,
-    query: { values, timeout: slow ? scanTimeout(api, limits.timeout) : undefined },
+    ...scan,
+    query: { values, timeout: duration(scan?.wait) },
     body,
     repeatable: true,
   });

@@ -49,11 +49,11 @@ test("a count with conditions gives the member the call's timeout, up to the lon
     await trivet.queryPage(name, { where: [['/n', '>', 0]], count: true, timeout });
   await trivet.count(prefix, { where: [['/n', '>', 0]] });
   assert.deepEqual(
-    sent.calls.map(({ arguments: [{ path, slow }] }) => [path.split('timeout=')[1], slow]),
+    sent.calls.map(({ arguments: [{ path, wait }] }) => [path.split('timeout=')[1], wait]),
     [
-      ['30000ms', true],
-      ['60000ms', true],
-      ['60000ms', true],
+      ['30000ms', 30_000],
+      ['60000ms', 60_000],
+      ['60000ms', 60_000],
     ],
   );
 });
