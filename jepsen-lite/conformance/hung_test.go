@@ -18,7 +18,7 @@ import (
 
 // longCall is a stream or a wait that all clients have. The Go client's own tests cover those that only it has.
 type longCall struct {
-	// sender is the name of the source file that sends it in TypeScript and Python.
+	// sender is the name of the source file that sends it in TypeScript, and usually in Python.
 	sender string
 	// pattern matches the URL and the body of its request.
 	pattern string
@@ -40,6 +40,10 @@ var longCalls = []longCall{
 			return s.do(call{On: s.client, Method: "lock", Args: []any{s.id}, Options: object{"ttl": plain(120), "wait": plain(240)}})
 		}
 		return await, func() { s.must(call{On: held, Method: "release"}) }
+	}},
+	{sender: "pages", pattern: "count_only", start: func(s *scene) (func() error, func()) {
+		options := object{"where": []any{[]any{"/n", "is_null"}}}
+		return func() error { return s.do(call{On: s.client, Method: "count", Args: []any{s.id}, Options: options}) }, func() {}
 	}},
 	{sender: "worker", pattern: "/receive", start: func(s *scene) (func() error, func()) {
 		producer, stop := s.open(s.member), make(chan struct{})

@@ -23,11 +23,12 @@ Scalar = str | int | float | bool | Decimal | UUID | date
 def scan_limits(api: Api, timeout: Duration | None) -> tuple[Parameters, dict[str, Any]]:
     """Returns the parameters and the options of a count with conditions, which may scan for its whole timeout.
 
-    As a wait, it stays with a healthy member. Another attempt would start the scan again, and slow down the first.
+    Another attempt would start the scan again and slow down the first, so half of that time counts as a wait. The rest
+    leaves time for another member, because a client cannot tell that one behind a load balancer hangs.
     """
     total = api.timeout(timeout)
     scan = min(max(total, 0.001), LONGEST_SCAN)
-    return {"timeout": duration(scan)}, {"wait": scan, "timeout": total - scan}
+    return {"timeout": duration(scan)}, {"wait": scan / 2, "timeout": total - scan / 2}
 
 
 class Reader:

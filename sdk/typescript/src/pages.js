@@ -62,21 +62,22 @@ export async function count(api, prefix, options) {
   requirePrefix(prefix);
   const limits = forRead(options, 'where');
   const conditions = encodeWhere(options.where);
-  const scan = conditions && scanLimits(api, limits.timeout);
-  const query = { prefix, count_only: true, where: conditions && stringify(conditions), timeout: duration(scan?.wait) };
+  const scan = conditions && scanOptions(api, limits.timeout);
+  const query = { prefix, count_only: true, where: conditions && stringify(conditions), timeout: scan?.parameter };
   /** @type {{count: number}} */
-  const counted = await api.operate('GET', '/v1/kv', { ...limits, ...scan, query });
+  const counted = await api.operate('GET', '/v1/kv', { ...limits, ...scan?.limits, query });
   return counted.count;
 }
 
 /**
- * A count with a filter scans in one request, which the member's default timeout must not cut short. As a wait, it
- * stays with a healthy member. Another attempt would start the scan again, and slow down the first.
- * @type {(api: Api, timeout?: number) => {wait: number, timeout: number}}
+ * A count with a filter scans in one request, which the member's default timeout must not cut short. Another
+ * attempt would start the scan again and slow down the first, so half of the time counts as a wait. The rest leaves
+ * time for another member, because a client cannot tell that one behind a load balancer hangs.
+ * @type {(api: Api, timeout?: number) => {parameter?: string, limits: {wait: number, timeout: number}}}
  */
-function scanLimits(api, timeout = api.transport.config.timeout) {
-  const wait = Math.min(Math.max(timeout, 1), longestScan);
-  return { wait, timeout: timeout - wait };
+function scanOptions(api, timeout = api.transport.config.timeout) {
+  const scan = Math.min(Math.max(timeout, 1), longestScan);
+  return { parameter: duration(scan), limits: { wait: scan / 2, timeout: timeout - scan / 2 } };
 }
 
 /** Sends one request of a listing. @type {(api: Api, query: NonNullable<ApiOptions['query']>, limits: ApiOptions) => Promise<Listed>} */
@@ -140,14 +141,14 @@ async function requestPage(api, index, query, onCheck) {
   const body = { ...positional, where: encodeWhere(where), check: onCheck && true, ...rest };
   body.limit &&= Math.min(body.limit, largestPage);
   const limits = forRead({ timeout, signal, maxStaleness });
-  const scan = body.where && body.count ? scanLimits(api, limits.timeout) : undefined;
+  const scan = body.where && body.count ? scanOptions(api, limits.timeout) : undefined;
   /** @type {RawPage & {check: string}} */
   const { check, ...page } = await api.operate('POST', `/v1/indexes/${nameSegment('index', index)}/query`, {
     ...limits,
     op: 'query',
     subject: index,
-    ...scan,
-    query: { values, timeout: duration(scan?.wait) },
+    ...scan?.limits,
+    query: { values, timeout: scan?.parameter },
     body,
     repeatable: true,
   });

@@ -51,9 +51,9 @@ test("a count with conditions gives the member the call's timeout, up to the lon
   assert.deepEqual(
     sent.calls.map(({ arguments: [{ path, wait }] }) => [path.split('timeout=')[1], wait]),
     [
-      ['30000ms', 30_000],
-      ['60000ms', 60_000],
-      ['60000ms', 60_000],
+      ['30000ms', 15_000],
+      ['60000ms', 30_000],
+      ['60000ms', 30_000],
     ],
   );
 });
