@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"trivet/internal/jsondoc"
 	"trivet/internal/queuekey"
 	"trivet/internal/trivetpb"
 )
@@ -53,12 +54,12 @@ func OnProgress(report func(changed uint64)) ProgressOption { return ProgressOpt
 // After an error, the documents that were counted stay changed, and the call can be repeated. Error.Key is the
 // document that could not be changed, if there is one. Error.Outcome concerns only the group that failed.
 //
-// PatchAll returns [ErrBadRequest] for the zero Conditions, for an empty prefix, and for one that overlaps "queues/"
-// or "pools/".
+// PatchAll returns [ErrBadRequest] for an empty patch, for the zero Conditions, for an empty prefix, and for one that
+// overlaps "queues/" or "pools/".
 func (c *Client) PatchAll(ctx context.Context, prefix string, patch []byte, opts ...BulkOption) (uint64, error) {
 	b := &bulkChange{c: c, name: "patch all under " + quoteShort(prefix), prefix: prefix, changeBytes: len(patch)}
-	if p := checkPatch(&trivetpb.PatchOp{Merge: patch}); p != nil {
-		return 0, refusal(b.name, p.Code, "%s", p.Detail)
+	if fault := jsondoc.BulkPatchFault(patch); fault != "" {
+		return 0, refusal(b.name, trivetpb.Code_BAD_REQUEST, "%s", fault)
 	}
 	b.change = func(key string) Op { return validPatchOp(key, patch, &noParams) }
 	return b.run(ctx, opts)

@@ -370,6 +370,9 @@ func (f foreignError) As(target any) bool { return errors.As(f.error, target) }
 // nameSubject makes the detail name a key or a queue, instead of a position in a transaction that the caller has not
 // written.
 func (e *Error) nameSubject(subject string) {
+	for position := range strings.SplitSeq(e.Operation, ".") { // a nested transaction has one for each level
+		e.Detail = strings.TrimPrefix(e.Detail, position+": ")
+	}
 	e.Detail = subject + ": " + strings.TrimPrefix(e.Detail, e.Operation+": ")
 }
 

@@ -47,8 +47,8 @@ type PatchResult struct {
 // members replace those of the document, objects are merged recursively, and null deletes a member.
 // It must be an object, or nil if [AddField] is given. Other members and the key's lease are preserved.
 //
-// Patch returns [ErrNotFound] if the key does not exist and [ErrDocument] if its value is not valid
-// JSON. Otherwise it fails like [Client.Put].
+// Patch returns [ErrNotFound] if the key does not exist and [ErrDocument] if its value is not a JSON
+// object or null. Otherwise it fails like [Client.Put].
 func (c *Client) Patch(ctx context.Context, key string, patch []byte, opts ...PatchOption) (PatchResult, error) {
 	p := paramsOf(opts, PatchOption.toPatch)
 	op := "patch " + quoteShort(key)

@@ -43,9 +43,12 @@ func replayPatch(value []byte, patch *trivetpb.PatchOp) ([]byte, *trivetpb.Probl
 		return nil, trivetpb.Problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist; create the document with a put")
 	}
 	if !doc.Parse(value) {
-		return nil, trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", validDocument)
+		return nil, trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", jsondoc.ValidJSON)
 	}
 	if merge.Parse(patch.Merge) {
+		if fault := jsondoc.TargetFault(value); fault != "" {
+			return nil, trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "%s", fault)
+		}
 		doc.Parse(doc.Merge(&merge)) // the merge of valid documents is valid
 	}
 	sums := make([]jsondoc.Assignment, len(patch.Add))
@@ -69,15 +72,13 @@ func replayPatch(value []byte, patch *trivetpb.PatchOp) ([]byte, *trivetpb.Probl
 	return doc.Set(sums), nil
 }
 
-const validDocument = "valid JSON (UTF-8, no duplicate names, at most 32 levels deep)"
-
 // checkPatch refuses a patch that could not be applied to any document.
 func checkPatch(patch *trivetpb.PatchOp) *trivetpb.Problem {
 	switch merges := len(patch.Merge) > 0; {
 	case !merges && len(patch.Add) == 0:
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the patch is empty")
 	case merges && !jsondoc.Valid(patch.Merge):
-		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", validDocument)
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", jsondoc.ValidJSON)
 	case merges && jsondoc.PatchFault(patch.Merge) != "":
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "%s", jsondoc.PatchFault(patch.Merge))
 	}

@@ -116,6 +116,7 @@ func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 		{"/v1/txn", `{"then":[{"op":"get"}]}`, "then[0]: field key is missing"},
 		{"/v1/txn", `{"then":[{"key":"a"}]}`, "then[0]: field op is missing"},
 		{"/v1/txn", `{"then":[{"op":"set","key":"a"}]}`, `then[0]: unknown op "set"`},
+		{"/v1/txn", `{"then":[{"op":"insert","key":"a","json":1}]}`, `use "put" with "if_none_match":true`},
 		{"/v1/txn", `{"then":[{"op":"get","key":"a","prev":true}]}`, "then[0]: field prev cannot be used with op get"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a"}]}`, "then[0]: field value is missing"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","value64":""}]}`, "are mutually exclusive"},

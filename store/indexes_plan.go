@@ -181,10 +181,13 @@ func (x *index) resolve(c *trivetpb.Condition) (named namedCondition, p *trivetp
 	if named.position < 0 {
 		return named, nil
 	}
-	if named.operands, p = operandsOf(c); p != nil || conditions.TestsNull(c.Relation) {
+	if named.operands, p = operandsOf(c); p != nil {
 		return named, p
 	}
 	switch f := x.spec.Fields[named.position]; {
+	case c.Relation == trivetpb.Compare_IS_NULL && f.Default == "":
+		p = badQuery(`"is_null" can never match, because index %q omits the documents that lack field %q: use a listing, or give the field a default`, x.spec.Name, f.Field)
+	case conditions.TestsNull(c.Relation): // it suits every type
 	case c.Time && f.Type != trivetpb.IndexField_TIME:
 		p = timeForNonTime(f)
 	case f.Each && c.Relation != trivetpb.Compare_CONTAINS:
@@ -232,6 +235,9 @@ func narrow(where []namedCondition) (n narrowing) {
 // addFilter adds a condition that compares as its field does in the index, so that it selects the same documents
 // whether it narrows the query or not.
 func (x *index) addFilter(m *conditions.Matcher, c namedCondition) *trivetpb.Problem {
+	if c.Field != "" && (c.position < 0 || conditions.TestsNull(c.Relation)) { // an index gives its defaults to any value
+		m.OnlyObjects = true
+	}
 	if c.position < 0 {
 		return addCondition(m, c.Condition)
 	}

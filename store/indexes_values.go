@@ -197,7 +197,7 @@ func appendValue(encoded []byte, f *trivetpb.IndexField, value []byte) ([]byte, 
 func (def *indexDefinition) whyOmitted(text []byte) string {
 	var d jsondoc.Document
 	if !d.Parse(text) {
-		return "the value is not " + validDocument
+		return "the value is not " + jsondoc.ValidJSON
 	}
 	incomplete := def.valuesOf(&d, true) == absent
 	for i, f := range def.spec.Fields {

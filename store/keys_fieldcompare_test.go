@@ -117,3 +117,18 @@ func TestCachedErrorKeepsItsTxnLocationAcrossSnapshot(t *testing.T) {
 	require.True(t, r.Replayed)
 	require.Equal(t, "then[0] k", r.Problem.Operation+" "+string(r.Problem.Key))
 }
+
+func TestAMergePatchReplacesNoValueButNullFromItsLevel(t *testing.T) {
+	for _, level := range []uint64{levels.MergeTargets - 1, levels.MergeTargets} {
+		s := storeAt(t, level)
+		for value, replaceable := range map[string]bool{"7": false, "[1]": false, `"{}"`: false, "true": false, " null": true, "\n{}": true} {
+			p := do(t, s, putOp("d", value), patchOp("d", `{"a":1}`)).Problem
+			code, want := trivetpb.Code_OK, `{"a":1}`
+			if !replaceable && level == levels.MergeTargets {
+				code, want = trivetpb.Code_NOT_A_DOCUMENT, value
+			}
+			require.Equal(t, code, p.GetCode(), "level %d: %s", level, value)
+			require.JSONEq(t, want, string(do(t, s, getOp("d")).GetGet().Item.Value))
+		}
+	}
+}

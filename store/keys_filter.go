@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"runtime"
+	"slices"
 
 	"trivet/internal/jsondoc"
 	"trivet/internal/trivetpb"
@@ -116,6 +117,8 @@ func addConditions(m *conditions.Matcher, where []*trivetpb.Condition) *trivetpb
 	if p := checkConditionCount(where); p != nil {
 		return p
 	}
+	// Otherwise, is_null would select a counter or an array for a bulk change.
+	m.OnlyObjects = slices.ContainsFunc(where, func(c *trivetpb.Condition) bool { return c.GetField() != "" })
 	for i, c := range where {
 		if p := addCondition(m, c); p != nil {
 			return inCondition(p, i)

@@ -137,6 +137,9 @@ func meetsCondition(document any, c *trivetpb.Condition, spec *trivetpb.IndexSpe
 	if i := slices.IndexFunc(spec.GetFields(), func(f *trivetpb.IndexField) bool { return f.Field == c.Field }); i >= 0 {
 		f = spec.Fields[i]
 	}
+	if _, isObject := document.(map[string]any); !isObject && (c.Value == nil || f.GetDefault() == "") {
+		return false // no generated condition is on the whole value
+	}
 	field := modelField(document, c.Field)
 	if c.Value == nil {
 		return (field == nil) == (c.Relation == trivetpb.Compare_IS_NULL)
@@ -242,8 +245,21 @@ func checkListingAndComparisons(t *testing.T, v *View, model map[string]any, whe
 	require.EqualValues(t, len(want), v.CountMatches(PrefixRange([]byte("a/")), filter), "%v", where)
 }
 
+// testsOmittedField reports whether a condition selects only documents that the index omits.
+func testsOmittedField(where []*trivetpb.Condition, spec *trivetpb.IndexSpec) bool {
+	return slices.ContainsFunc(where, func(c *trivetpb.Condition) bool {
+		return c.Relation == trivetpb.Compare_IS_NULL && slices.ContainsFunc(spec.Fields, func(f *trivetpb.IndexField) bool { return f.Field == c.Field && f.Default == "" })
+	})
+}
+
 func checkPagesOfQuery(t *testing.T, r *rand.Rand, v *View, model map[string]any, where []*trivetpb.Condition, spec *trivetpb.IndexSpec) (matches int) {
 	q, want := IndexQuery{Where: where, Reverse: r.IntN(2) == 0, Limit: 1 + r.IntN(12)}, modelMatches(model, where, spec)
+	if testsOmittedField(where, spec) {
+		_, p := v.Query(spec.Name, q)
+		require.Contains(t, p.GetDetail(), "use a listing, or give the field a default", "%v %v", spec, where)
+		require.Empty(t, want)
+		return 0
+	}
 	if sortLikeIndex(want, model, where, spec.Fields); q.Reverse {
 		slices.Reverse(want)
 	}
@@ -273,8 +289,8 @@ func TestConditionsSelectTheSameDocumentsAsTheModel(t *testing.T) {
 		model := map[string]any{} // nil for an invalid document
 		for range 150 {
 			key, text := fmt.Sprint("a/", r.IntN(150)), randomModelDocument(r)
-			if r.IntN(20) == 0 {
-				text = text[:len(text)-1]
+			if r.IntN(10) == 0 {
+				text = oneOf(r, text[:len(text)-1], text[:len(text)-1], "7", " ["+text+"]", strconv.Quote(text))
 			}
 			fine(t, s, 0, opCommand(putOp(key, text)))
 			model[key], _ = decodeJSON(text)
@@ -291,6 +307,16 @@ func TestConditionsSelectTheSameDocumentsAsTheModel(t *testing.T) {
 
 func condition(field string, relation trivetpb.Compare_Relation, operand string) *trivetpb.Condition {
 	return &trivetpb.Condition{Field: field, Relation: relation, Value: []byte(operand)}
+}
+
+func TestOnlyAWhereRequiresAnObjectForItsFields(t *testing.T) {
+	s := storeAt(t, Level)
+	holds := func(op *trivetpb.Op) bool {
+		return fine(t, s, 0, opCommand(putOp("n", "7")), opCommand(op)).GetTxn().Succeeded
+	}
+	require.False(t, holds(whereOp("n", condition("/a", trivetpb.Compare_IS_NULL, ""))))
+	require.True(t, holds(whereOp("n", condition("", trivetpb.Compare_EQUAL, "7"))))
+	require.True(t, holds(ifOp(fieldCompare("n", "/a", trivetpb.Compare_IS_NULL, ""))))
 }
 
 func TestACountTrustsAnIndexOnlyForTheValuesThatItCovers(t *testing.T) {

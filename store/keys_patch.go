@@ -52,6 +52,9 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 		if p = cmp.Or(a.parse(&a.document, value), a.parse(&merge, op.Merge)); p != nil {
 			return p
 		}
+		if fault := jsondoc.TargetFault(value); fault != "" && a.Settings.Level >= levels.MergeTargets {
+			return trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "%s", fault)
+		}
 		value = a.document.Merge(&merge)
 	}
 	if len(op.Add) > 0 {
@@ -76,12 +79,10 @@ func (a *applier) parse(d *jsondoc.Document, text []byte) *trivetpb.Problem {
 		return a.budget.checkExhausted()
 	}
 	if !d.Parse(text) {
-		return trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", validDocument)
+		return trivetpb.Problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", jsondoc.ValidJSON)
 	}
 	return nil
 }
-
-const validDocument = "valid JSON (UTF-8, no duplicate names, at most 32 levels deep)"
 
 func (a *applier) increment(value []byte, add []*trivetpb.Increment) (_ []byte, sums []int64, _ *trivetpb.Problem) {
 	d := &a.document
@@ -124,7 +125,7 @@ func checkPatch(op *trivetpb.PatchOp, l bounds) *trivetpb.Problem {
 	case uint64(op.MaxValueBytes) > uint64(l.MaxValueBytes):
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "max_value_bytes exceeds the limit of %d", l.MaxValueBytes)
 	case len(op.Merge) > 0 && !jsondoc.Valid(op.Merge):
-		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", validDocument)
+		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", jsondoc.ValidJSON)
 	case len(op.Merge) > 0 && l.objectPatches && jsondoc.PatchFault(op.Merge) != "":
 		return trivetpb.Problemf(trivetpb.Code_BAD_REQUEST, "%s", jsondoc.PatchFault(op.Merge))
 	}

@@ -126,6 +126,14 @@
     - {delete_all: [$id/], with: {where: [[/other, is_null]]}, returns: 340}
     - {delete_all: [$id/], returns: 1}
 
+- rule: a bulk call neither selects a value that is not an object by a field, nor replaces it with a patch
+  steps:
+    - {each: {case: [{key: a, value: 7}, {key: b, value: [1]}]}, put: [$id/$case.key, $case.value]}
+    - {all: [{patch_all: [$id/, *post]}, {delete_all: [$id/]}], with: {where: *unset}, returns: 0}
+    # The key replaces the positions in the group, which the caller has not written.
+    - {patch_all: [$id/, *post], fails: {code: not_a_document, message: !match '^[^\[]*$id/a": the key.s value is not a JSON object'}}
+    - {list: [$id/], returns: [{value: 7}, {value: [1]}]}
+
 - rule: the error of a bulk call names the key that a unique index rejects
   steps:
     - {create_index: [$id], with: {prefix: $id/, unique: true, fields: [{field: /carrier, type: text}]}}
@@ -141,8 +149,8 @@
     - {all: *calls, with: {where: [[/other, "==", null]]}, refused: null|none|nil}
     - {all: *calls, with: {where: [[/n, like, 1]]}, refused: like}
     - {all: *calls, with: {wehre: *unset}, refused: wehre, differs: go-types}
-    - {patch_all: [$id/, {}], with: {add: [{field: /n, delta: 1}]}, refused: add|increment, differs: go-types}
-    - {each: {patch: [null, 1, text, [{op: add, path: /n, value: 2}]]}, patch_all: [$id/, $patch], refused: patch}
+    - {patch_all: [$id/, *post], with: {add: [{field: /n, delta: 1}]}, refused: add|increment, differs: go-types}
+    - {each: {patch: [null, {}, 1, text, [{op: add, path: /n, value: 2}]]}, patch_all: [$id/, $patch], refused: patch}
     - {list: [$id/], returns: [{version: 1}]}
 
 - rule: a bulk call refuses an empty prefix, and one that overlaps the queues or the pools

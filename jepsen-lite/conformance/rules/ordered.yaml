@@ -94,7 +94,7 @@
           - {old: {a/b: {"~1": 1}}, call: add, of: 2, with: {field: /a~1b/~01}, new: {a/b: {"~1": 3}}}
           - {old: {a: {b: 1, c: 2}, d: [1, 2], e: null}, call: patch, of: {a: {b: null, f: 1.5}, d: [null]}, with: {}, new: {a: {c: 2, f: 1.5}, d: [null], e: null}}
           - {old: {a: 1}, call: patch, of: {a: {b: null, c: {d: null}}, z: null}, with: {}, new: {a: {c: {}}}}
-          - {old: [1], call: patch, of: {a: 1}, with: {}, new: {a: 1}}
+          - {old: !bytes "6e756c6c", call: patch, of: {a: 1}, with: {}, new: {a: 1}} # null
           - {old: {}, call: patch, of: {__proto__: {a: 1}, constructor: {b: 2}}, with: {}, new: {__proto__: {a: 1}, constructor: {b: 2}}}
       all:
         - {put: [$id, $case.old]}
@@ -153,6 +153,9 @@
           - {old: {a: [1]}, call: add, of: 1, with: {field: /a/0}, error: {code: not_a_number}}
           - {old: !bytes ff, call: add, of: 1, with: {field: /n}, error: {code: not_a_document}}
           - {old: !bytes ff, call: patch, of: {a: 1}, with: {}, error: {code: not_a_document}}
+          - {old: 7, call: patch, of: {a: 1}, with: {}, error: {code: not_a_document}}
+          - {old: [1], call: patch, of: {a: 1}, with: {}, error: {code: not_a_document}}
+          - {old: '{"a":2}', call: patch, of: {a: 1}, with: {}, error: {code: not_a_document}}
           - {old: missing, call: add, of: 1, with: {field: /n}, error: {code: key_not_found}}
           - {old: missing, call: patch, of: {a: 1}, with: {}, error: {code: key_not_found}}
       all:

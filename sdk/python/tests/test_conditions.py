@@ -92,7 +92,7 @@ class ConditionsTest(unittest.TestCase):
             "transaction": partial(client.transaction, lambda tx: tx.put(key, 2)),
             "cancel_job": partial(client.cancel_job, key, unique="a"),
             "patch": partial(client.patch, key, {}),
-            "patch_all": partial(client.patch_all, key, {}),
+            "patch_all": partial(client.patch_all, key, {"a": 1}),
             "delete": partial(client.delete, key),
             "delete_all": partial(client.delete_all, key),
             "add": partial(client.add, key),

@@ -24,6 +24,7 @@ from ._writes import Fields, key_field
 
 _CONFLICT = object()
 _WRITE = re.compile(r"then\[(\d+)\]")
+_POSITIONS = re.compile(r"^(?:(?:then|else)\[\d+\][:.] ?)+")
 
 
 def failed_write(error: TrivetError, writes: Sequence[object]) -> Fields:
@@ -37,9 +38,7 @@ def name_subject(error: TrivetError, write: Fields) -> None:
     """Makes the error of a commit name the key or the queue of a write, instead of its position among the writes."""
     if write.keys() & {"key", "key64", "queue"}:
         kind, name = ("queue", str(write["queue"])) if "queue" in write else ("key", key_of(write))
-        detail = error.problem.get("detail") or error.problem.get("title") or ""
-        if (position := error.problem.get("operation")) and detail.startswith(position):
-            detail = detail[len(position) + 1 :].lstrip()
+        detail = _POSITIONS.sub("", error.problem.get("detail") or error.problem.get("title") or "")
         error.problem["detail"] = f"{kind} {json.dumps(name)}: {detail}"
         if kind == "key":
             error.problem.setdefault("key", name)

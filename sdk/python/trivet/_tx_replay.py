@@ -70,6 +70,8 @@ def _apply(step: Fields, value: Any, encoder: Encoder, decimals: bool) -> Any:
     if isinstance(value, BINARY):
         raise _failure("not_a_document", "the key's value is not valid JSON")
     if "json" in step:
+        if value is not None and not isinstance(value, dict):
+            raise _failure("not_a_document", "the key's value is not a JSON object, so a patch would replace it")
         value = _merge(value, encoder.decode(encoder.encode(step["json"]), decimals))
     for increment in step.get("add", ()):
         value = _increment(value, _names(increment["field"]), increment)

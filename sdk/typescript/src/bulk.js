@@ -33,6 +33,17 @@ export async function changeAll(api, prefix, change, options) {
   return new BulkChange(api, change, where, limits).run(prefix);
 }
 
+/** The patch must be plain JSON. @type {(api: Api, prefix: string, json: object, options?: t.BulkOptions) => Promise<number>} */
+export async function patchAll(api, prefix, json, options) {
+  if (options === undefined && 'where' in json) {
+    throw new TypeError('the patch is missing before the options; to set a field named "where", pass {} as options');
+  }
+  if (Object.keys(json).length === 0) {
+    throw new TypeError('the patch is empty, so it would rewrite the documents without changing them');
+  }
+  return changeAll(api, prefix, { op: 'patch', json }, options === undefined ? {} : options);
+}
+
 /** @param {string} prefix */
 function checkPrefix(prefix) {
   if (typeof prefix !== 'string') throw new TypeError(`the prefix must be a string, not ${prefix}`);

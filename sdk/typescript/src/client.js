@@ -1,7 +1,7 @@
 /** @import * as t from './types.js' */
 import { Api, apiProperty } from './api.js';
 import { checkPatch, checkTypes, nameSegment, requireExistingKey, revisionOf } from './arguments.js';
-import { changeAll } from './bulk.js';
+import { changeAll, patchAll } from './bulk.js';
 import { requireValues } from './conditions.js';
 import { Config } from './config.js';
 import { milliseconds } from './duration.js';
@@ -211,8 +211,8 @@ export class Trivet {
    * @param {t.BulkOptions} [options]
    * @returns {Promise<number>}
    */
-  async patchAll(prefix, patch, options = {}) {
-    return changeAll(this.#api, prefix, { op: 'patch', json: copyPatch(patch) }, options);
+  async patchAll(prefix, patch, options) {
+    return patchAll(this.#api, prefix, copyPatch(patch), options);
   }
 
   /**

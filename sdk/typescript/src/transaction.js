@@ -130,7 +130,7 @@ export function withSubject(error, writes) {
   if (write.if_none_match && error.code === 'precondition_failed') return keyExists(key, error.problem);
   if (!key && !queue) return error;
   let { detail = error.problem.title ?? '' } = error.problem;
-  if (detail.startsWith(operation)) detail = detail.slice(operation.length + 1).trimStart();
+  detail = detail.replace(/^(?:(?:then|else)\[\d+\][:.] ?)+/, '');
   detail = `${key ? 'key' : 'queue'} ${JSON.stringify(key || queue)}: ${detail}`;
   return new TrivetError({ ...error.problem, detail });
 }

@@ -71,6 +71,9 @@ function addToCounter(key, { raw, texts }, addition) {
 function patchDocument(key, { raw, texts }, { json, add = [] }) {
   if (raw?.json === undefined) throw failure(key, 'not_a_document', "the key's value is not valid JSON");
   let document = exact(raw.json, texts);
+  if (json && document !== null && !isObject(document)) {
+    throw failure(key, 'not_a_document', "the key's value is not a JSON object, so a patch would replace it");
+  }
   if (json) document = merge(document, exact(json));
   for (const addition of add) addToField(key, document, addition);
   return stringify(document, (_holder, _name, value) => (value instanceof Digits ? value.text : undefined));

@@ -73,6 +73,16 @@ test('a bulk call that fails after a change does not claim that nothing was appl
   assert.deepEqual([code, outcome, problem.changed], ['not_a_document', 'unknown', 170]);
 });
 
+test('patchAll does not take its options for a forgotten patch', async () => {
+  const own = `${randomUUID()}/`;
+  await trivet.put(`${own}a`, {});
+  await assert.rejects(trivet.patchAll(own, { where: [['/n', '==', 1]] }), /the patch is missing/);
+  await assert.rejects(trivet.patchAll(own, { unset: undefined }), TypeError);
+  assert.equal(await trivet.patchAll(own, { where: 'oslo' }, {}), 1);
+  const { value, version } = await trivet.get(`${own}a`);
+  assert.deepEqual([value, version], [{ where: 'oslo' }, 2]);
+});
+
 test('a signal stops a bulk call', async () => {
   await assert.rejects(trivet.deleteAll(prefix, { signal: AbortSignal.abort() }), {
     code: 'aborted',

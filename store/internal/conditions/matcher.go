@@ -30,6 +30,9 @@ func TypeOf(time bool) Type {
 // Matcher tests documents against conditions, which must all hold. The zero value has no conditions. A Matcher reuses
 // its memory for each document, and is not safe for concurrent use.
 type Matcher struct {
+	// OnlyObjects makes a document match only if it is an object.
+	OnlyObjects bool
+
 	tests []test
 	// prepared counts the tests whose field is parsed. A Matcher that only validates its conditions parses none.
 	prepared int
@@ -74,7 +77,7 @@ func (m *Matcher) Add(field string, t Type, relation trivetpb.Compare_Relation, 
 // Matches reports whether text is a valid document that meets all conditions.
 func (m *Matcher) Matches(text []byte) bool {
 	m.prepare()
-	if !m.document.Parse(text) {
+	if m.excludes(text) || !m.document.Parse(text) {
 		return false
 	}
 	for i := range m.tests {
@@ -99,8 +102,10 @@ func (m *Matcher) MatchesQuickly(text []byte, valid bool) bool {
 			return false // which is also the result for an invalid document, whose value may be wrong
 		}
 	}
-	return valid || m.document.Parse(text)
+	return !m.excludes(text) && (valid || m.document.Parse(text))
 }
+
+func (m *Matcher) excludes(text []byte) bool { return m.OnlyObjects && !jsondoc.IsObject(text) }
 
 func (m *Matcher) prepare() {
 	for ; m.prepared < len(m.tests); m.prepared++ {

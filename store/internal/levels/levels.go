@@ -168,6 +168,9 @@ const (
 
 	// Steps lets a transaction write a key repeatedly (store/keys_steps.go), and adds the operation require.
 	Steps = 14
+
+	// MergeTargets makes a merge patch fail on a value other than an object or null, instead of replacing it.
+	MergeTargets = 14
 )
 
 // Unsupported rejects a feature of a higher level than the state's. The gate keeps such commands out

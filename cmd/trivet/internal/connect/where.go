@@ -12,7 +12,6 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/internal/jsondoc"
 	"trivet/internal/units"
 )
@@ -21,7 +20,7 @@ import (
 const WhereHelp = `--where 'FIELD OP JSON' selects documents, which must meet all conditions. OP is
 ==, !=, <, <=, >, >=, in, prefix or contains, or is_null or is_not_null without
 JSON. A missing field matches only is_null. --where-time compares instants, and
-a date alone means midnight UTC.`
+a date alone means midnight UTC. Write a FIELD with a space as a JSON string.`
 
 // WhereFlags holds the values of --where and --where-time.
 type WhereFlags struct{ plain, timed []string }
@@ -54,36 +53,64 @@ func (f *WhereFlags) Conditions() (where client.Conditions, err error) {
 	return where, nil
 }
 
-var conditionPattern = regexp.MustCompile(`(?s)^(.+?)(?:\s*(==|!=|<=|>=|<|>)|\s+(in|prefix|contains|is_null|is_not_null)\b)\s*(.*)$`)
+// conditionPattern splits a condition into its field, operator and operand. The field is one word or a JSON string. If it
+// could absorb other words, no document would have it, and is_null would select all of them.
+var conditionPattern = regexp.MustCompile(`(?s)^\s*("(?:[^"\\]|\\.)+"|[^\s"'=!<>]+)` +
+	`(?:\s*(==|!=|<=|>=|<|>)\s*([^=!<>\s].*)?|\s+(in|prefix|contains)\s+(.*)|\s+(is_null|is_not_null)\s*)$`)
 
-// expressionPattern finds the rest of an SQL expression in a field. No document has such a field, so is_null would
-// select all of them.
-var expressionPattern = regexp.MustCompile(`(?i)=|(^|\s)(and|or|not)(\s|$)`)
+// sqlHabits explains the conditions that are invalid because they are written as in SQL.
+var sqlHabits = []struct {
+	pattern *regexp.Regexp
+	advice  string
+}{
+	{regexp.MustCompile(`(?i)\sand\s`), `instead of "and", repeat --where with one condition each`},
+	{regexp.MustCompile(`<>`), "write != instead of <>"},
+	{regexp.MustCompile(`(?i)\sin\s*\(`), `write the list as a JSON array, as in '/kind in ["a","b"]'`},
+}
 
 // addCondition parses the value of a flag. convert, unless nil, is applied to the decoded operand.
 func addCondition(where client.Conditions, flag, text string, convert func(any) (any, error)) (client.Conditions, error) {
-	m := conditionPattern.FindStringSubmatch(text)
-	if m == nil {
-		return where, cli.Failf(cli.ExitUsage, "--%s: %q is not FIELD OP JSON, where OP is ==, !=, <, <=, >, >=, in, prefix, contains, is_null or is_not_null", flag, text)
+	field, op, operands, err := parseCondition(text)
+	if err != nil {
+		return where, cli.Failf(cli.ExitUsage, "--%s: %s: %s", flag, Printable(text), explain(text, err))
 	}
-	if expressionPattern.MatchString(m[1]) {
-		return where, cli.Failf(cli.ExitUsage, `--%s: %q is not a field: give one condition in each flag, without "and", "or", "not" or "="`, flag, m[1])
-	}
-	if err := cli.CheckDots(flag, m[1]); err != nil {
+	if err := cli.CheckDots(flag, field); err != nil {
 		return where, err
 	}
-	field, op := jsonobj.Pointer(m[1]), m[2]+m[3]
-	if m[4] == "" {
-		return where.And(field, op), nil // the client knows which operators need an operand
+	if len(operands) > 0 && convert != nil {
+		if operands[0], err = convert(operands[0]); err != nil {
+			return where, cli.Failf(cli.ExitUsage, "--%s: %s: %v", flag, Printable(text), err)
+		}
 	}
-	operand, err := decodeOperand(m[4])
-	if err == nil && convert != nil {
-		operand, err = convert(operand)
+	// jsonobj.Pointer would trim the spaces of a quoted field.
+	return where.And("/"+strings.TrimPrefix(field, "/"), op, operands...), nil
+}
+
+// parseCondition returns at most one operand. The client refuses a missing one.
+func parseCondition(text string) (field, op string, operands []any, _ error) {
+	m := conditionPattern.FindStringSubmatch(text)
+	if m == nil {
+		return "", "", nil, errors.New("this is not FIELD OP JSON, where FIELD is one word or a JSON string, and OP is ==, !=, <, <=, >, >=, in, prefix, contains, or is_null or is_not_null without JSON")
 	}
-	if err != nil {
-		return where, cli.Failf(cli.ExitUsage, "--%s: %s: %v", flag, Printable(text), err)
+	field, op = m[1], m[2]+m[4]+m[6]
+	if field[0] == '"' && json.Unmarshal([]byte(m[1]), &field) != nil {
+		return "", "", nil, errors.New("the field is not a valid JSON string")
 	}
-	return where.And(field, op, operand), nil
+	if m[3]+m[5] == "" {
+		return field, op, nil, nil
+	}
+	operand, err := decodeOperand(m[3] + m[5])
+	return field, op, []any{operand}, err
+}
+
+// explain returns the likely reason why a condition could not be parsed.
+func explain(text string, err error) string {
+	for _, habit := range sqlHabits {
+		if habit.pattern.MatchString(text) {
+			return habit.advice
+		}
+	}
+	return err.Error()
 }
 
 func decodeOperand(text string) (operand any, _ error) {

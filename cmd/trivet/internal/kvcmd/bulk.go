@@ -39,8 +39,10 @@ func (b *bulkFlags) ranged() bool { return len(b.prefixes) > 0 }
 // check refuses the flags that the command would otherwise ignore.
 func (b *bulkFlags) check() error {
 	switch {
-	case b.where.Given() && !(b.ranged() && b.nonAtomic):
-		return cli.Failf(cli.ExitUsage, "--where and --where-time require --prefix and --non-atomic; for a condition on one key, use trivet txn")
+	case b.where.Given() && !b.ranged():
+		return cli.Failf(cli.ExitUsage, "--where and --where-time require --prefix; for a condition on one key, use trivet txn")
+	case b.where.Given() && !b.nonAtomic:
+		return cli.Failf(cli.ExitUsage, "--where and --where-time require --non-atomic, because the documents are %s in batches", b.done)
 	case b.nonAtomic && !b.ranged():
 		return cli.Failf(cli.ExitUsage, "--non-atomic requires --prefix")
 	case b.dryRun && !b.ranged():

@@ -15,6 +15,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/internal/jsondoc"
 	"trivet/internal/textfile"
 )
 
@@ -125,6 +126,9 @@ func patchAll(cmd *cobra.Command, f *connect.Flags, bulk *bulkFlags, args []stri
 	patch, err := patchOf(cmd, append([]string{""}, args...))
 	if err != nil {
 		return err
+	}
+	if fault := jsondoc.BulkPatchFault(patch); fault != "" { // a dry run does not reach the client's check
+		return cli.Failf(cli.ExitUsage, "bad_request: %s", fault)
 	}
 	return bulk.run(cmd, f, func(c *client.Client, ctx context.Context, prefix string, opts ...client.BulkOption) (uint64, error) {
 		return c.PatchAll(ctx, prefix, patch, opts...)
