@@ -10,7 +10,7 @@
  * @property {string} [id] The job in the path.
  * @property {Uint8Array | string} [encoded] The body, if it is a result of `encodeValue`.
  */
-/** @typedef {Omit<RequestOptions, 'timeout' | 'wait'> & {timeout?: number, wait?: number} & Operation & Pick<Call, 'write' | 'urgent' | 'slow' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'avoidable' | 'unused' | 'label' | 'maxStaleness'>} ApiOptions */
+/** @typedef {Omit<RequestOptions, 'timeout' | 'wait'> & {timeout?: number, wait?: number} & Operation & Pick<Call, 'write' | 'urgent' | 'stream' | 'probed' | 'commitTimeout' | 'attempted' | 'avoidable' | 'unused' | 'label' | 'maxStaleness'>} ApiOptions */
 import { Batcher } from './batcher.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, orMissing, TrivetError } from './errors.js';
@@ -188,7 +188,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, slow, stream, probed, commitTimeout, attempted, avoidable, unused, label, maxStaleness } = options;
+  const { query, guard, wait, signal, urgent, stream, probed, commitTimeout, attempted, avoidable, unused, label, maxStaleness } = options;
   for (const name in query) {
     if (query[name] !== undefined && query[name] !== null) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -203,7 +203,7 @@ function encode(method, path, options, write, deadline) {
   if (body !== undefined) headers['content-type'] = typeof body === 'string' ? 'application/json' : 'application/octet-stream';
   if (guard !== undefined) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, slow, stream, probed, commitTimeout, attempted, avoidable, unused, label, maxStaleness };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, probed, commitTimeout, attempted, avoidable, unused, label, maxStaleness };
 }
 
 /** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */

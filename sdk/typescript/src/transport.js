@@ -20,7 +20,6 @@ import { Bell, now, tick } from './time.js';
  * @property {number} [maxStaleness] In whole milliseconds. If it is positive, the call is a bounded read.
  * @property {boolean} [write] Its outcome can be unknown.
  * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
- * @property {boolean} [slow] It may scan for long, so a rival after the usual delay would only double the work.
  * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
  * @property {number} [commitTimeout] The member's limit for applying it, which doubles while commits take longer. The path must have no query.
  * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
@@ -285,10 +284,10 @@ export class Transport {
    * That limit spares renewals, and attempts that much later ones have overtaken at a balancer.
    * @type {(attempt: Attempt, call: Call) => boolean}
    */
-  #stalled(attempt, { wait = 0, urgent, slow }) {
+  #stalled(attempt, { wait = 0, urgent }) {
     const { member, began } = attempt;
     if (this.misplaced(attempt)) return true;
-    if (now() - began < (slow ? longestPatience : this.#patience) + wait) return false;
+    if (now() - began < this.#patience + wait) return false;
     if (urgent || this.#silent(member) || (this.balanced && member.newest > began + wait + this.#patience / 2)) return true;
     if (now() - this.#rivaled < tick) return false;
     this.#rivaled = now();
