@@ -32,6 +32,9 @@ func compareZones(ctx context.Context, dir string) error {
 		}
 		defer cluster.Close()
 		clusters[name] = cluster
+		if err := cluster.Load(ctx, 1, 1); err != nil { // creates PostgreSQL's table
+			return err
+		}
 		c, err := cluster.Open(ctx, systems.Options{Connections: 1})
 		if err != nil {
 			return err
