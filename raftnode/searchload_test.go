@@ -144,6 +144,15 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.AddOp{Key: name, Delta: 1, TtlMs: oneOf(g.rnd, 0, ttl, ttl/10), Max: oneOf(g.rnd, nil, new(int64(1)))},
 		&trivetpb.TouchOp{Key: key, TtlMs: ttl},
 		&trivetpb.PatchOp{Key: key, Merge: document},
+		&trivetpb.RequireOp{Key: key},
+		&trivetpb.TxnOp{
+			If:   []*trivetpb.Compare{{Key: key, Where: []*trivetpb.Condition{{Field: "/n", Relation: trivetpb.Compare_IN, Value: []byte("[0,1,2]")}}}},
+			Then: []*trivetpb.Op{wrapIn(new(trivetpb.Op), &trivetpb.DeleteOp{Key: key}), put},
+			Else: []*trivetpb.Op{
+				wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, Value: []byte("{}"), TtlMs: ttl}),
+				oneOf(g.rnd, put, wrapIn(new(trivetpb.Op), &trivetpb.PatchOp{Key: key, Merge: document})),
+			},
+		},
 		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl, ttl/10), Group: oneOf(g.rnd, nil, id), Unique: oneOf(g.rnd, nil, id)},
 		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id), Unique: id, Replace: true},
 		&trivetpb.JobOp{Action: trivetpb.JobOp_DELETE, Queue: name, Unique: id},
