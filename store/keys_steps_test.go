@@ -171,3 +171,15 @@ func TestRepeatedWritesCannotOverfillALease(t *testing.T) {
 	}
 	refused(t, s, 0, trivetpb.Code_TOO_LARGE, opCommand(txnOp(leasePut("a", "0", lease), leasePut("b", "0", lease), addOp("a", 1), addOp("b", 1))))
 }
+
+func TestATTLThatALaterWriteReplacesLeavesNoLease(t *testing.T) {
+	s := storeAt(t, Level)
+	expiring := putOp("a", "1")
+	expiring.GetPut().TtlMs = 60_000
+	for _, last := range []*trivetpb.Op{putOp("a", "2"), deleteOp("a")} {
+		fine(t, s, 0, opCommand(txnOp(expiring, last)))
+		require.Zero(t, s.state.leases.byID.Len(), "%v", last)
+	}
+	fine(t, s, 0, opCommand(txnOp(expiring, expiring, addOp("a", 1))))
+	require.Equal(t, 1, s.state.leases.byID.Len())
+}
