@@ -183,7 +183,7 @@ class Attempt:
         headers.update(call.headers)
         lines = "\r\n".join(map(": ".join, headers.items()))
         target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={round(call.commit_timeout * 1000)}ms"
-        if call.staleness_ms:  # each attempt names the revision anew, because an earlier one may have found a successor cluster
+        if call.staleness_ms:  # each attempt names the revision again, because an earlier one may have found a successor cluster
             target += "&" if "?" in target else "?"
             target += f"consistency=bounded&max_staleness={call.staleness_ms}ms&min_revision={endpoint.timeline.revision}"
         rest: Iterable[Interest | None] = ()

@@ -337,7 +337,7 @@ export class Attempt {
 function targetOf({ path, commitTimeout, maxStaleness }, timeline) {
   if (commitTimeout) return `${path}?timeout=${commitTimeout}ms`;
   if (!maxStaleness) return path;
-  // Each attempt names the revision anew, because an earlier one may have found a successor cluster.
+  // Each attempt names the revision again, because an earlier one may have found a successor cluster.
   return `${path}${path.includes('?') ? '&' : '?'}consistency=bounded&max_staleness=${maxStaleness}ms&min_revision=${timeline.revision}`;
 }
 
