@@ -120,7 +120,7 @@ func TestEveryShellBlockIsAccountedFor(t *testing.T) {
 func userManual(t *testing.T) []string {
 	found := []string{"README.md"}
 	require.NoError(t, fs.WalkDir(os.DirFS("../.."), "docs", func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".md") && !strings.HasPrefix(path, "docs/design/") && path != "docs/releasing.md" {
+		if strings.HasSuffix(path, ".md") && !strings.HasPrefix(path, "docs/design/") {
 			found = append(found, path)
 		}
 		return err
