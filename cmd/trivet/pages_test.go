@@ -91,7 +91,7 @@ var pages = []page{
 	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
 	{file: "docs/reference/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
-	{file: "docs/upgrade.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
+	{file: "CHANGELOG.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
 		"trivet list queues/": {after: "trivet queue receive 'my mail' | grep stranded"},
 	}},
 	{file: "docs/metrics.md"},
