@@ -7,10 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheGuideShowsTheCachingServiceThatTheStoryRuns(t *testing.T) {
-	program, err := os.ReadFile("../../" + cachingProgram)
-	require.NoError(t, err)
+func TestTheGuideLinksToTheCachingServiceThatTheStoryRuns(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/pool-routing.md")
 	require.NoError(t, err)
-	require.Contains(t, string(guide), "```js\n"+string(program)+"```\n")
+	require.Contains(t, string(guide), "](../"+cachingProgram+")")
 }
