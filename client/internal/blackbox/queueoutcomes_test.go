@@ -21,13 +21,23 @@ type jobOutage struct {
 	runs []string
 }
 
-// workThroughOutage runs a worker for two jobs of one group. When the handler calls end for the first, its writes
-// meet the fault, and the worker is then cut off until its session has expired. By default, the visibility
-// timeout outlasts that. If deleted is set, the first job is deleted meanwhile.
-func workThroughOutage(t *testing.T, cluster *trivettest.Cluster, fault trivettest.Fault, deleted bool, end endJob, opts ...client.WorkOption) (o jobOutage) {
+// workThroughOutage calls cutOffWorker for two jobs of one group. If deleted is set, the first job is deleted
+// during the outage.
+func workThroughOutage(t *testing.T, cluster *trivettest.Cluster, fault trivettest.Fault, deleted bool, end endJob, opts ...client.WorkOption) jobOutage {
 	q := cluster.Client().Queue("q")
 	first := enqueue(t, q, "first", client.Group("g"))
 	enqueue(t, q, "next", client.Group("g"))
+	return cutOffWorker(t, cluster, fault, func() {
+		if deleted {
+			require.NoError(t, q.Delete(t.Context(), first))
+		}
+	}, end, opts...)
+}
+
+// cutOffWorker runs a worker for the queue q. When the handler calls end for the first job, the worker's writes
+// meet the fault, and it is then cut off until its session has expired. By default, the visibility timeout
+// outlasts that.
+func cutOffWorker(t *testing.T, cluster *trivettest.Cluster, fault trivettest.Fault, meanwhile func(), end endJob, opts ...client.WorkOption) (o jobOutage) {
 	worker, g := gated(t, cluster)
 	started := make(chan struct{}, 9)
 	stop := startWork(t, worker.Queue("q"), func(ctx context.Context, job *client.Job) error {
@@ -43,9 +53,7 @@ func workThroughOutage(t *testing.T, cluster *trivettest.Cluster, fault trivette
 	time.Sleep(time.Second)
 	g.close()
 	cluster.Heal()
-	if deleted {
-		require.NoError(t, q.Delete(t.Context(), first))
-	}
+	meanwhile()
 	time.Sleep(90 * time.Second)
 	g.open()
 	time.Sleep(15 * time.Second)
@@ -143,9 +151,12 @@ func TestWorkFreesTheGroupOfADeletedJobAfterItsSessionExpires(t *testing.T) {
 }
 
 // Work claims the next job in the commit of an acknowledgment. A claim that cannot be resolved has to expire.
+// The jobs have no group, because the claim may precede the acknowledgment in that commit, and would then find nothing.
 func TestJobClaimedWithAnUnresolvableAcknowledgmentIsRedelivered(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
-		require.Equal(t, []string{"first"}, workThroughOutage(t, cluster, trivettest.LoseAnswer(), false, returnNil, client.Visibility(3*time.Minute)).runs)
+		enqueue(t, c.Queue("q"), "first")
+		enqueue(t, c.Queue("q"), "next")
+		require.Equal(t, []string{"first"}, cutOffWorker(t, cluster, trivettest.LoseAnswer(), func() {}, returnNil, client.Visibility(3*time.Minute)).runs)
 		job, err := c.Queue("q").Receive(t.Context(), client.MaxWait(2*time.Minute))
 		require.NoError(t, err)
 		require.Equal(t, "next", string(job.Value()))
