@@ -1,14 +1,19 @@
 // What the signed-in token permits, so that pages offer only what will work. The server enforces it.
 import { h } from './dom.js';
-import { call, signedIn } from './api.js';
+import { call } from './api.js';
 
-// token is null in an unsecured cluster, and while a member that restarted without a leader cannot describe it. Until it can, pages offer only reads.
+// token is what the cluster says about the caller, who may be identified by a client certificate. It is null until a member has said so,
+// which one that restarted without a leader cannot. Until then, pages offer only reads.
 export let token = null;
+const unsecured = { admin: true };
+const permissions = t => JSON.stringify([t?.name, t?.admin, t?.rules]);
 export async function identify() {
-  if (signedIn()) token ??= await call('/v1/tokens/self', { timeout: 3000 });
+  if (token && !token.certificate) return; // only a certificate's permissions can change
+  const told = await call('/v1/tokens/self', { timeout: 3000 }).catch(e => { if (e.code === 'not_found') return unsecured; throw e; });
+  if (permissions(told) !== permissions(token)) token = told;
 }
 addEventListener('refused', () => token = null);
-export const admin = () => token ? token.admin : !signedIn();
+export const admin = () => !!token?.admin;
 
 // The rule for one pool counts as the prefix NAME/.
 const prefixOf = (rule, kind) => kind === 'pools' && rule.pool != null ? rule.pool + '/' : rule[kind];

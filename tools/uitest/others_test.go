@@ -31,6 +31,14 @@ func TestWatchingWithAPause(t *testing.T) {
 	p.until(`document.querySelectorAll('.lines li').length === 31 && document.querySelector('.lines li a').textContent === 'watched/29'`)
 }
 
+func TestASearchForALockIgnoresSurroundingSpaces(t *testing.T) {
+	c := shared(t)
+	lock := c.unique("pasted-")
+	c.do("POST", "/v1/locks/"+lock, `{"ttl":"1m"}`)
+	p := c.open("/ui/leases?find=+" + lock + "+")
+	p.until(`document.querySelector('[aria-label="Held locks"] tbody th').textContent === '` + lock + `'`)
+}
+
 func TestWhoHoldsWhat(t *testing.T) {
 	c := shared(t)
 	c.do("POST", "/v1/locks/nightly", `{"ttl":"1h","owner":"host-a"}`)
