@@ -84,21 +84,19 @@ func TestQueryingAnIndex(t *testing.T) {
 	p.until(`document.body.textContent.includes('70 of 70 documents')`)
 	p.until(`document.querySelector('a[href$="index=price"]').click() ?? true`)
 	p.until(`document.querySelector('form') !== null`)
-	run := func(kind, equalPrice, start, end string) {
-		p.until(fmt.Sprintf(`(f => { [f.equal0.value, f.equal1.value, f.start.value, f.end.value] = [%q, %q, %q, %q];
-			f.dispatchEvent(new Event('input')); f.requestSubmit(); return true; })(document.querySelector('form'))`, kind, equalPrice, start, end))
-	}
-	run("book", "", "", "")
+	book := condition{"/kind", "==", "book", ""}
+	p.query(book)
+	p.says("The first 50 of 70 documents.")
 	p.until(rows + `.length === 50`)
 	p.until(`document.querySelector('form ~ button').click() ?? true`)
 	p.until(rows + `.length === 70 && document.querySelector('form ~ button').hidden`)
-	run("book", "", "9.5", "12.5")
+	p.query(book, condition{"/price", ">=", "9.5", ""}, condition{"/price", "<", "12.5", ""})
 	p.until(`[...` + rows + `].map(r => r.cells[0].textContent).join() === 'items/09,items/10,items/11' && ` + rows + `[0].textContent.includes('12345678901234567890')`)
-	run("", "1.5", "", "")
-	p.until(`document.body.textContent.includes('Enter a value for /kind too') && ` + rows + `.length === 0`)
-	run("book", "cheap", "", "")
-	p.until(`document.body.textContent.includes('must be a number')`)
-	run("book", "", "60", "")
+	p.query(condition{"/price", "==", "1.5", ""})
+	p.finds("01")
+	p.query(book, condition{"/price", "==", "cheap", ""})
+	p.until(`document.body.textContent.includes('must be a number') && ` + rows + `.length === 0`)
+	p.query(book, condition{"/price", ">=", "60", ""})
 	p.until(rows + `.length === 10`)
 
 	// A real build ends too soon to be observed reliably.
@@ -106,7 +104,7 @@ func TestQueryingAnIndex(t *testing.T) {
 		indexes: [...(await (await real(url, o)).json()).indexes, { name: 'slow', prefix: 'orders/', fields: [{ field: '/placed', type: 'time' }],
 			state: 'building', scanned: 3000, total: 12000, entries: 3000, skipped: 0, bytes: 480000 }] }))(window.fetch.bind(window)) && true`)
 	p.until(`document.querySelector('progress')?.position === 0.25 && document.body.textContent.includes('building: 3,000 of 12,000 keys')`)
-	p.until(`document.querySelector('form').start.value === '60'`)
+	p.until(`document.querySelector('form').operand[1].value === '60'`)
 	p.shoot("indexes")
 }
 
@@ -123,20 +121,19 @@ func TestTheQueryFormHasEveryBoundAndSurvivesBack(t *testing.T) {
 	const keys = `[...document.querySelectorAll('[aria-label=Results] tbody th')].map(th => th.textContent.slice(6))`
 	p := open(t, c.url(2)+"/ui/indexes?index=team")
 	p.until(`document.querySelector('form') !== null && document.body.textContent.includes('· strict')`)
-	run := func(values string) {
-		p.until(`(f => { f.reset(); for (const [name, value] of Object.entries(` + values + `)) f[name].value = value; f.requestSubmit(); return true; })(document.querySelector('form'))`)
-	}
-	run(`{ equal1: 't00' }`)
+	kept := condition{"/deleted", "==", `""`, ""}
+	p.query(kept, condition{"/name", "==", "t00", ""})
 	p.until(keys + `.join() === '00'`)
-	run(`{ equal0: '""', from: 'start_after', start: 't10', to: 'end_at', end: 't12' }`)
+	p.query(kept, condition{"/name", ">", "t10", ""}, condition{"/name", "<=", "t12", ""})
 	p.until(keys + `.join() === '11,12'`)
-	run(`{ equal0: '"a"b"' }`)
+	p.query(condition{"/deleted", "==", `"a"b"`, ""})
 	p.until(`document.body.textContent.includes('is not a JSON string')`)
-	run(`{ equal0: '""' }`)
+	p.query(kept)
 	p.until(keys + `.length === 50`)
 	p.fits()
 	p.shoot("indexes-long")
-	run(`{ equal0: '""', prefix: 't', order: 'Descending' }`)
+	p.run(`document.querySelector('form').order.value = 'Descending'`)
+	p.query(kept, condition{"/name", "prefix", "t", ""})
 	p.until(keys + `[0] === '69'`)
 	p.until(`document.querySelector('form ~ button').click() ?? true`)
 	p.until(keys + `.length === 70`)
@@ -144,7 +141,7 @@ func TestTheQueryFormHasEveryBoundAndSurvivesBack(t *testing.T) {
 	p.until(`document.querySelector('[aria-label=Results] a').click() ?? true`)
 	p.until(`document.querySelector('pre.content') !== null`)
 	p.until(`history.back() ?? true`)
-	p.until(keys + `.length === 70 && ` + keys + `[0] === '69' && document.querySelector('form').prefix.value === 't'`)
+	p.until(keys + `.length === 70 && ` + keys + `[0] === '69' && document.querySelector('form').operand[1].value === 't'`)
 }
 
 // fits requires that nothing on the page needs horizontal scrolling, on a desktop and on a phone.
@@ -166,7 +163,7 @@ func (c *cluster) dataPages(name string) []string {
 // awaitData waits until the lease page or one of dataPages is complete. It returns at once on other pages.
 func (p *tab) awaitData() {
 	p.until(`document.body.dataset.page !== 'leases' || /no leases|Lease.*keys/s.test(document.querySelector('main').textContent)`)
-	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, [name=equal0]') !== null`)
+	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, [name=operand]') !== null`)
 }
 
 func TestIndexThatSkipsEveryDocumentIsPointedOut(t *testing.T) {

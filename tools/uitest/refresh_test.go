@@ -127,10 +127,10 @@ func TestTheIndexPageStaysWithItsIndex(t *testing.T) {
 	c.do("PUT", "/v1/kv/old/found", `{"n":1}`)
 	create("m", "old/")
 	p := c.open("/ui/indexes")
-	p.until(`document.querySelector('form').equal0.value = '1'`)
+	p.until(`document.querySelector('form').operand.value = '1'`)
 	create("earlier", "other/")
 	p.says("earlier")
-	require.Equal(t, "1", eval[string](p, `document.querySelector('form')?.equal0.value ?? 'gone'`))
+	require.Equal(t, "1", eval[string](p, `document.querySelector('form')?.operand.value ?? 'gone'`))
 	p.press("Run query")
 	p.says("old/found")
 

@@ -91,7 +91,7 @@ func TestOnASecuredClusterBehindHAProxy(t *testing.T) {
 	c := startSecured(t, 3).behindHAProxy()
 	for name, scenario := range map[string]func(*cluster){
 		"conflict": overwriteAfterAConflict, "retry": doubleClickOnRetry, "leases": leasesWithTheirKeys,
-		"drain": drainAndUndo, "watch": watchThatDropsLines,
+		"drain": drainAndUndo, "watch": watchThatDropsLines, "conditions": conditionsWithTypes,
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
 	}
