@@ -3,7 +3,7 @@
 import { may, mayAll } from './access.js';
 import { NotDone, act, actionButton } from './action.js';
 import { call, read } from './api.js';
-import { h, num, some, visible } from './dom.js';
+import { h, list, num, some, visible } from './dom.js';
 import { patch } from './patch.js';
 import { poll } from './poll.js';
 
@@ -19,6 +19,28 @@ const undoCheckMS = 250;
 
 /** @param {string} name */
 const pathOf = (name) => '/v1/pools/' + encodeURIComponent(name);
+
+/**
+ * readHolds returns the instance IDs that stay drained after a restart. A pool has at most 1,000.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<string[]>}
+ */
+async function readHolds(name, signal) {
+  const prefix = `pools/${name}/holds/`;
+  const { items } = await read('/v1/kv', { prefix, keys_only: true, limit: 1000 }, { signal });
+  return items.map((/** @type {{ key: string }} */ { key }) => key.slice(prefix.length));
+}
+
+/**
+ * numbersOf lists the numbers of partitions, with a range for consecutive ones: "0–3, 7".
+ * @param {Owner[]} owners
+ */
+function numbersOf(owners) {
+  const sorted = owners.map(({ partition }) => partition).sort((a, b) => a - b);
+  const runs = Map.groupBy(sorted, (partition, i) => partition - i);
+  return [...runs.values()].map((run) => (run.length > 1 ? `${run[0]}–${run.at(-1)}` : run[0])).join(', ');
+}
 
 /**
  * downReports returns what the load balancers report as down, by instance ID.
@@ -85,9 +107,10 @@ async function undoDrain(pool, instance) {
 
 /**
  * @param {Pool} pool
+ * @param {string[]} holds
  * @param {() => void} refresh
  */
-function instanceRows(pool, refresh) {
+function instanceRows(pool, holds, refresh) {
   const owners = Map.groupBy(pool.owners, (owner) => owner.owner);
   const reports = downReports(pool);
   return pool.instances.map((instance) => {
@@ -96,12 +119,15 @@ function instanceRows(pool, refresh) {
     const facts = [
       instance.address !== instance.id && instance.address,
       ready && down.length ? 'down' : instance.state,
+      holds.includes(instance.id) && 'held: stays drained after a restart',
       `weight ${num(instance.weight)}`,
       some(instance.owned, 'partition') + (instance.releasing ? `, ${num(instance.releasing)} asked back` : ''),
     ];
     const onclick = () => (ready ? drain : undoDrain)(pool, instance).then(refresh);
     const button = may('write', 'pools', pool.name + '/') && actionButton(ready ? 'Drain' : 'Undo drain', { onclick });
-    const squares = (owners.get(instance.id) ?? []).map(({ partition, token, state }) =>
+    const owned = owners.get(instance.id) ?? [];
+    const releasing = owned.filter(({ state }) => state === 'releasing');
+    const squares = owned.map(({ partition, token, state }) =>
       h('li', {
         class: state,
         title: `partition ${partition}, token ${token}${state === 'releasing' ? ', asked back' : ''}`,
@@ -115,14 +141,24 @@ function instanceRows(pool, refresh) {
         h('p', { class: 'asof' }, `The load balancer ${visible(follower)} reports it down: ${reason}`),
       ),
       h('ol', { class: 'partitions', 'aria-label': `Partitions of ${instance.id}` }, squares),
+      owned.length > 0 && h('p', { class: 'soft note' }, `Partition${owned.length > 1 ? 's' : ''} ${numbersOf(owned)}`),
+      releasing.length > 0 && h('p', { class: 'soft note' }, `Asked back: ${numbersOf(releasing)}`),
     );
   });
 }
 
-/** @param {Pool} pool */
-function summary({ partitions, instances, owners }) {
+/**
+ * @param {Pool} pool
+ * @param {string[]} holds
+ */
+function summary({ partitions, instances, owners }, holds) {
   const unowned = partitions - owners.length;
-  return `${some(partitions, 'partition')}, ${some(instances.length, 'instance')}${unowned ? `, ${num(unowned)} without an owner` : ''}`;
+  const absent = holds.filter((held) => !instances.some(({ id }) => id === held));
+  return [
+    `${some(partitions, 'partition')}, ${some(instances.length, 'instance')}`,
+    unowned > 0 && `, ${num(unowned)} without an owner`,
+    absent.length > 0 && `. Held and not running: ${list(absent)}`,
+  ];
 }
 
 /** @param {string | undefined} name */
@@ -158,8 +194,10 @@ export function open(main) {
     try {
       names = (await read('/v1/pools', {}, { signal })).pools.map((/** @type {Pool} */ pool) => pool.name);
       const name = wanted ?? (first ??= names[0]);
-      /** @type {Pool | null} */
-      const pool = names.includes(name) ? await read(pathOf(name), {}, { signal }) : null;
+      /** @type {[Pool | null, string[]]} */
+      const [pool, holds] = names.includes(name)
+        ? await Promise.all([read(pathOf(name), {}, { signal }), readHolds(name, signal)])
+        : [null, []];
       /** @param {string} other */
       const link = (other) =>
         h(
@@ -172,8 +210,9 @@ export function open(main) {
           other,
         );
       patch(links, names.map(link));
-      patch(note, pool ? summary(pool) : whyNoPool(name));
-      patch(instances, pool && instanceRows(pool, page.go));
+      note.className = pool && pool.owners.length < pool.partitions ? 'asof' : 'soft';
+      patch(note, pool ? summary(pool, holds) : whyNoPool(name));
+      patch(instances, pool && instanceRows(pool, holds, page.go));
       shown = name;
     } catch (error) {
       if (!signal.aborted && (wanted ?? first) !== shown) for (const part of [note, instances]) patch(part);

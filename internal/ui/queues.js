@@ -133,7 +133,7 @@ export function open(main) {
     for (const el of writes) el.hidden = !writable;
     text(pause, info.paused ? 'Resume queue' : 'Pause queue');
     retryAll.hidden = !info.dead;
-    if (info.dead_retention !== before && retention.value === retention.defaultValue) retention.value = retention.defaultValue = info.dead_retention?.replace(/(?<=[hm])(0m)?0s$/, '') ?? '';
+    if (info.dead_retention !== before && retention.value === retention.defaultValue) retention.value = retention.defaultValue = info.dead_retention?.replace(/(?<=[hm])(0m)?0s$/, '').replace(/^(\d+)h$/, (all, hours) => hours % 24 ? all : hours / 24 + 'd') ?? '';
     if (Date.now() < listAt) return;
 
     const { jobs, size, more } = await readJobs(queue, state, id, signal).catch(e => { if (id && e.code === 'not_found') return { jobs: [], size: 0 }; throw e; });

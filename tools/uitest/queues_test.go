@@ -95,8 +95,8 @@ func TestJobsByStateAndID(t *testing.T) {
 
 	submit("retention", "soon")
 	p.until(`/was not set.*duration/.test(document.getElementById('outcome').textContent)`)
-	submit("retention", "7d")
-	p.until(`document.querySelector('[name=retention]').value === '168h' && asked.at(-1).includes('after 7d')`)
+	submit("retention", "168h")
+	p.until(`document.querySelector('[name=retention]').value === '7d' && asked.at(-1).includes('after 168h')`)
 	submit("retention", "")
 	p.until(`document.body.textContent.includes('are kept until')`)
 	require.NotContains(t, c.do("GET", path, ""), "dead_retention")
