@@ -2,12 +2,18 @@
 // The overview's list of recent events, and how new samples change it.
 import { clock, h, list } from './dom.js';
 
-/** @import { ClusterEvent } from './types.js' */
+/**
+ * running says that the event's member took samples before and at that time, so it had neither stopped nor restarted.
+ * @typedef {import('./types.js').ClusterEvent & { running?: boolean }} ClusterEvent
+ */
 
 const maxShown = 30;
 
 /** Different witnesses can place one event in neighboring samples. */
 const sameEventMS = 4000;
+
+/** The longest time between two polls for which the second one dates a change of the membership. */
+const datedMS = 10000;
 
 /** @typedef {{ t: number[], nodes: Record<string, Record<string, unknown[]>>, events: ClusterEvent[] }} Samples */
 
@@ -25,8 +31,12 @@ function witnessesAt({ t, nodes }, time) {
  * @param {Samples} samples
  * @returns {ClusterEvent[]}
  */
-export const withWitnesses = (samples) =>
-  samples.events.map((event) => ({ ...event, witnesses: witnessesAt(samples, event.t) }));
+const withWitnesses = (samples) =>
+  samples.events.map((event) => {
+    const witnesses = witnessesAt(samples, event.t);
+    const earlier = witnessesAt(samples, samples.t[samples.t.indexOf(event.t) - 1]);
+    return { ...event, witnesses, running: witnesses.includes(event.node) && earlier.includes(event.node) };
+  });
 
 /**
  * mergeEvents adds the events of samples to those that were shown. A member loses its samples when it stops, so an
@@ -51,8 +61,9 @@ export function mergeEvents(shown, samples, until) {
  * @param {ClusterEvent} event
  * @param {number} members
  */
-function describe({ kind, node, term, cause, witnesses = [] }, members) {
+function describe({ kind, node, term, cause, running, witnesses = [] }, members) {
   const minority = witnesses.length > 0 && witnesses.length <= members / 2; // it may have been cut off itself
+  if (kind === 'gone' && running) return `The others could not reach ${node}`;
   if (kind === 'gone') return `${node} stopped responding${minority ? ` to ${list(witnesses)}` : ''}`;
   if (kind === 'back') return `${node} started responding`;
   if (kind === 'restarted') return `${node} restarted`;
@@ -67,21 +78,23 @@ function describe({ kind, node, term, cause, witnesses = [] }, members) {
  * @param {typeof import('./live.js').live} state
  * @param {string[]} silent the members that do not respond
  */
-export function eventRows({ events, eventsSince, noLeader, gone, t, cluster }, silent) {
+export function eventRows({ events, memberChanges, eventsSince, noLeader, gone, t, cluster }, silent) {
   /** @param {string} text */
   const note = (text) => h('li', { class: 'none' }, text);
-  const rows = events
+  const members = cluster?.members.length ?? 0;
+  const entries = [
+    ...events.map((event) => ({ t: event.t, key: [event.kind, event.node], text: describe(event, members) })),
+    ...memberChanges.map(({ since, t, node, what }) => ({
+      t,
+      key: [what, node],
+      text: `${node} ${what}${t - since > datedMS ? ` at some time since ${clock(since)}` : ''}`,
+    })),
+  ].sort((a, b) => a.t - b.t);
+  const rows = entries
     .slice(-maxShown)
     .reverse()
-    .map((event) =>
-      h(
-        'li',
-        { 'data-key': [event.t, event.kind, event.node].join() },
-        h('time', {}, clock(event.t)),
-        describe(event, cluster?.members.length ?? 0),
-      ),
-    );
-  if (rows.length) return [rows, events.length > maxShown && note('Earlier events are not shown.')];
+    .map(({ t, key, text }) => h('li', { 'data-key': [t, key].join() }, h('time', {}, clock(t)), text));
+  if (rows.length) return [rows, entries.length > maxShown && note('Earlier events are not shown.')];
   if (noLeader) return note('This member has no leader.');
   if (silent.length) return note(`${list(silent)} ${silent.length > 1 ? 'do' : 'does'} not respond.`);
   if (gone || !eventsSince || !t.length) return note('No events are known.');

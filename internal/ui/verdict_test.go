@@ -25,6 +25,9 @@ func TestVerdictNamesTheWorstProblem(t *testing.T) {
 	cases := []struct{ change, level, title, detail string }{
 		{``, "ok", "All three members are healthy.", "One can fail"},
 		{`m.length = 1`, "ok", "The only member is healthy.", "Add two more"},
+		{`m.length = 2`, "ok", "Both members are healthy.", "If either voter fails, writes stop."},
+		{`m[1].role = m[2].role = 'replica'`, "ok", "All three members are healthy.", "If the only voter fails, writes stop."},
+		{`m[0].healthy = false`, "warn", "n1 does not respond.", "n1 is the last known leader."},
 		{`l.cluster = null`, "wait", "Contacting the cluster…", ""},
 		{`l.gone = l.noLeader = true`, "bad", "n1 does not respond.", "last known state"},
 		{`l.status.failed = 'sync failed'`, "bad", "n1 took itself out of service.", "sync failed"},

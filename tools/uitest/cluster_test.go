@@ -132,3 +132,14 @@ func TestOnAPhone(t *testing.T) {
 		p.shoot(fmt.Sprint("page", i))
 	}
 }
+
+// The response is altered in the browser, because this state lasts only until the next election.
+func TestASilentLeaderIsNotCalledAvailable(t *testing.T) {
+	p := shared(t).open("/ui/")
+	p.afterResponse("/v1/cluster", `const cluster = JSON.parse(body);
+		cluster.leader = 'n2';
+		for (const m of cluster.members) m.healthy = m.id !== 'n2';
+		return Response.json(cluster)`)
+	p.says("n2 does not respond.", "n2 is the last known leader")
+	require.NotContains(t, p.text(), "the cluster is available")
+}

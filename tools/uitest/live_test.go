@@ -186,6 +186,8 @@ func TestAMemberThatIsCutOffReportsNoOutageOfTheCluster(t *testing.T) {
 
 	require.NoError(t, links.Refuse("n1", true))
 	overview.says("n1 is cut off from the leader.", "the cluster is available through them")
+	overview.says("The others could not reach n1")
+	require.NotContains(t, overview.text(), "n1 stopped responding")
 	overview.shoot("cut-off")
 	c.doAt(c.url(2), "PUT", "/v1/kv/split/a", "meanwhile")
 

@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	harness "trivet/jepsen-lite/cluster"
@@ -116,4 +119,47 @@ func TestTheOverviewSaysThatAFullStoreRefusesWrites(t *testing.T) {
 	p.says("n3 does not respond.", "The quota is full.", "Writes are refused")
 	require.NotContains(t, p.text(), "the cluster is available")
 	p.shoot("quota")
+}
+
+func TestALeaderThatReturnsWithTheQuorumIsNoNewLeader(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	c.Member("n3").Kill()
+	c.do("PUT", "/v1/kv/k", "") // n3 lacks this write, so it cannot win an election
+	c.transferTo("n1")
+	c.awaitSamples()
+	p := c.open("/ui/")
+	c.Member("n2").Kill()
+	p.says("had no leader")
+	// This saves waiting 20 seconds, after which a request for the newest samples no longer covers the last leader.
+	p.afterResponse("/v1/activity?since", `return new Response(body.replaceAll(',"cause":"reelection"', ''), response)`)
+	c.awaitSamples()
+	require.NoError(t, c.Start(t.Context(), "n3"))
+	p.until(`/(took over|elected again).*had no leader/s.test(document.querySelector('.events').textContent)`)
+	// On a loaded machine, n2 may have taken over before it was killed.
+	if strings.Contains(c.do("GET", "/v1/activity", ""), `"cause":"reelection"`) {
+		require.Contains(t, p.text(), "n1 was elected again")
+	}
+}
+
+func TestAMemberThatStartsAloneSaysOnlyWhatItKnows(t *testing.T) {
+	t.Parallel()
+	c := startSecured(t, 3)
+	require.Eventually(t, func() bool {
+		cache, _ := os.ReadFile(filepath.Join(c.Member("n1").Data, "token-cache.json"))
+		return strings.Contains(string(cache), `"admin"`)
+	}, patience, 20*time.Millisecond)
+	for _, m := range c.Members() {
+		m.Kill()
+	}
+	require.NoError(t, c.Start(t.Context(), "n1"))
+	p := c.open("/ui/")
+	p.says("n1 cannot reach a quorum.")
+	assert.NotContains(t, p.text(), "Open this page on")
+	p.shoot("alone")
+	p.run(`document.querySelector('nav [data-page=leases]').click()`)
+	require.NotContains(t, p.text(), "requires an admin token")
+	p.shoot("alone-leases")
+	serve(t, c.Cluster)
+	p.says("There are no leases.")
 }
