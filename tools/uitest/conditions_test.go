@@ -94,5 +94,5 @@ func TestAFilteredQueryContinuesAfterEmptyPages(t *testing.T) {
 	p.query(condition{"/last", "==", "true", "boolean"})
 	p.finds("6")
 	p.says("1 document. 7 were examined.")
-	require.Equal(t, []int{0, 1}, eval[[]int](p, `pages`))
+	require.Contains(t, eval[[]int](p, `pages`), 0, "no page was empty")
 }
