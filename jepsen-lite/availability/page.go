@@ -149,7 +149,7 @@ func summaryTable(subject string, measures []string, rows ...summaryRow) string 
 
 func (t tables) faults() string {
 	const member = `^(tls:)?(leader|follower):`
-	var rows []summaryRow
+	var targeted, others []summaryRow
 	for _, group := range []struct{ title, pattern string }{
 		{"No fault", `^none$`},
 		{"A member crashes", member + `kill`},
@@ -162,13 +162,15 @@ func (t tables) faults() string {
 		{"Two of five members are faulty", `^five:`},
 		{"A stall or an overload, counted from its end", `^after:`},
 	} {
-		rows = append(rows, rowOf(group.title,
+		targeted = append(targeted, rowOf(group.title,
 			t.summarize(group.pattern, percent(99.9), goPath.name, balancedPath.name, haproxyPath.name, typeScriptPath.name, pythonPath.name),
-			t.summarize(group.pattern, seconds(watchTarget.Seconds()), watchFigure),
+			t.summarize(group.pattern, seconds(watchTarget.Seconds()), watchFigure)))
+		others = append(others, rowOf(group.title,
 			t.summarize(group.pattern, percent(0), onsetFigure),
 			t.summarize(group.pattern, percent(0), etcdPath.name)))
 	}
-	return summaryTable("Fault", []string{"Requests", "Watch delay", "First 3 s", "etcd's client"}, rows...)
+	return summaryTable("Fault", []string{"Requests", "Watch delay"}, targeted...) + "\n" +
+		summaryTable("Fault", []string{"First 3 s", "etcd's client"}, others...)
 }
 
 func (t tables) gaps() string {

@@ -81,8 +81,10 @@ func TestPageHasTheMedianAndTheWorstOfAllTrials(t *testing.T) {
 
 func TestPageShowsNoMedianOfTooFewTrials(t *testing.T) {
 	_, page := publish(t, flawlessRun())
-	require.Contains(t, page, "| Fault | Requests | Watch delay | First 3 s | etcd's client |\n| --- | ---: | ---: | ---: | ---: |\n")
-	require.Contains(t, page, "| A member hangs | 100% | 1.0 s | 100% | 100% |\n")
+	require.Contains(t, page, "| Fault | Requests | Watch delay |\n| --- | ---: | ---: |\n")
+	require.Contains(t, page, "|\n\n| Fault | First 3 s | etcd's client |\n| --- | ---: | ---: |\n")
+	require.Contains(t, page, "| A member hangs | 100% | 1.0 s |\n")
+	require.Contains(t, page, "| A member hangs | 100% | 100% |\n")
 	require.Contains(t, page, "| Measure | HAProxy | Official clients |\n")
 	require.Contains(t, page, "Runs of all faults: 1.")
 
