@@ -29,7 +29,9 @@ func TestMain(m *testing.M) {
 		trivet = path
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.DisableGPU, chromedp.Flag("disable-quic", true), chromedp.Flag("ignore-certificate-errors", true),
-		chromedp.Flag("host-resolver-rules", "MAP "+proxyHost+" 127.0.0.1"))
+		chromedp.Flag("host-resolver-rules", "MAP "+proxyHost+" 127.0.0.1"),
+		// Each window would otherwise load two pages for the popups of its address bar.
+		chromedp.Flag("disable-features", "Translate,WebUIOmniboxPopup,WebUIOmniboxAimPopup"))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium does not start as root otherwise
 	}
