@@ -3,37 +3,9 @@
 import { Problem, call, frames, refusal } from './api.js';
 import { poll } from './poll.js';
 
-/** @import { Failure, Item, WatchFrame } from './types.js' */
+/** @import { Failure, WatchFrame } from './types.js' */
 
 const pollMS = 500;
-const maxHistoryBytes = 32 << 20;
-export const maxVersions = 100;
-
-/**
- * withPrevious returns the versions that events contain, oldest first. The value that a change replaced may be older
- * than the history, and then has no event of its own.
- * @param {Item[]} events
- */
-export const withPrevious = (events) => events.flatMap(({ prev, ...event }) => (prev ? [prev, event] : [event]));
-
-/**
- * versionsOf returns a key's last versions, out of all that the cluster still has.
- * @param {object} id
- * @returns {Promise<Item[]>}
- */
-export async function versionsOf(id) {
-  /** @type {Item[]} */
-  const events = [];
-  let size = 0;
-  /** @param {number} bytes */
-  const count = (bytes) => (size += bytes);
-  for await (const frame of frames({ ...id, oldest: true, prev: true }, undefined, count)) {
-    if (size > maxHistoryBytes) throw new Problem({ detail: 'it is too long', outcome: 'not_applied' });
-    if (frame.type === 'change') events.push(frame.events[0]);
-    events.splice(0, events.length - maxVersions);
-  }
-  return withPrevious(events);
-}
 
 /**
  * A Cursor is the position of a watch. revision is null before the first response, and -1 to begin with the oldest

@@ -8,6 +8,8 @@ import { hex, isJSON, lossless, pretty } from './forms.js';
 
 const maxCharacters = 1 << 18;
 const maxHexBytes = 4096;
+/** The width that a row of 16 bytes needs. */
+const wideHexPixels = 540;
 
 /**
  * formsOf returns the forms in which a value can be shown, the best first.
@@ -29,14 +31,26 @@ export function whyNotEditable({ value }) {
 export const editable = (item) => !whyNotEditable(item);
 
 /**
+ * hexWidth returns how many bytes fit in a row of the hexadecimal form.
+ * @param {Element} parent
+ */
+export const hexWidth = (parent) => (parent.clientWidth < wideHexPixels ? 8 : 16);
+
+/**
  * content returns a value in one of its forms, after a notice if only its start is shown.
  * @param {Item} item
  * @param {string} form
+ * @param {number} bytesPerRow for the hexadecimal form
  * @returns {Content}
  */
-export function content(item, form) {
+export function content(item, form, bytesPerRow) {
   /** @param {Content} shown */
-  const pre = (shown) => h('pre', { class: 'content', tabindex: 0, 'aria-label': 'Value as ' + form }, shown);
+  const pre = (shown) =>
+    h(
+      'pre',
+      { class: form === 'Hex' ? 'content hex' : 'content', tabindex: 0, 'aria-label': 'Value as ' + form },
+      shown,
+    );
   /** @type {(length: number, max: number, unit: string) => HTMLElement | false} */
   const notice = (length, max, unit) =>
     length > max &&
@@ -50,7 +64,7 @@ export function content(item, form) {
     return pre(pretty(text)?.map((token) => (token.c ? h('span', { class: token.c }, token.t) : token.t)));
   if (form === 'Text') return [notice(text.length, maxCharacters, 'characters'), pre(text.slice(0, maxCharacters))];
   const raw = bytes(item.value, item.value64);
-  return [notice(raw.length, maxHexBytes, 'bytes'), pre(hex(raw, maxHexBytes))];
+  return [notice(raw.length, maxHexBytes, 'bytes'), pre(hex(raw, maxHexBytes, bytesPerRow))];
 }
 
 /**

@@ -13,7 +13,7 @@ import { isConflict, readItem, writeItem } from './item.js';
 import { mayLeave, unsaved } from './nav.js';
 import { patch } from './patch.js';
 
-/** @import { Item, KeyID } from './types.js' */
+/** @import { Failure, Item, KeyID } from './types.js' */
 
 /**
  * @typedef {object} Draft
@@ -23,7 +23,11 @@ import { patch } from './patch.js';
  * @property {boolean} evictable whether a save marks the key as evictable
  * @property {string} savedText the text without the user's changes
  * @property {string} news what has happened to the key since base
+ * @property {Set<string>} unconfirmed the texts of saves that may have replaced base, because no response arrived
+ * @property {Item | null} latest the newest version that was observed
  */
+
+const ownWrite = 'The key has the text that you saved.';
 
 /** @type {Draft | null} */
 let draft = null;
@@ -59,7 +63,16 @@ export function listen(listener, show = async () => {}) {
  */
 export function open(id, item) {
   box.value = item?.value ?? '';
-  draft = { state: 'editing', id, base: item, evictable: !!item?.evictable, savedText: box.value, news: '' };
+  draft = {
+    state: 'editing',
+    id,
+    base: item,
+    evictable: !!item?.evictable,
+    savedText: box.value,
+    news: '',
+    unconfirmed: new Set(),
+    latest: item,
+  };
   draw();
   onChange(false);
   box.focus();
@@ -67,13 +80,30 @@ export function open(id, item) {
 }
 
 /**
- * observe tells the user about a change of the key, but leaves the draft and its base alone.
+ * adoptOwnWrite makes a version the base if it has the text of an unconfirmed save, and returns whether it did.
+ * @param {Draft} draft
+ * @param {Item | null} item
+ */
+function adoptOwnWrite(draft, item) {
+  if (item?.value == null || !draft.unconfirmed.has(item.value)) return false;
+  if (item.mod_revision <= (draft.base?.mod_revision ?? 0)) return false;
+  Object.assign(draft, { base: item, evictable: !!item.evictable, savedText: item.value });
+  draft.unconfirmed.clear();
+  return true;
+}
+
+/**
+ * observe tells the user about a change of the key. It leaves the text alone, and so the base unless the user wrote
+ * the change.
  * @param {Item | null} latest the newest version; null if the key does not exist
  */
 export function observe(latest) {
-  if (!draft || draft.state === 'saving') return;
-  if (!latest) draft.news = draft.base ? 'Deleted meanwhile.' : '';
-  else if (latest.mod_revision <= (draft.base?.mod_revision ?? 0)) draft.news = '';
+  if (!draft) return;
+  draft.latest = latest;
+  if (draft.state === 'saving') return;
+  if (adoptOwnWrite(draft, latest)) Object.assign(draft, { state: 'editing', news: ownWrite });
+  else if (!latest) draft.news = draft.base ? 'Deleted meanwhile.' : '';
+  else if (latest.mod_revision <= (draft.base?.mod_revision ?? 0)) draft.news = draft.news === ownWrite ? ownWrite : '';
   else draft.news = `Changed meanwhile, at revision ${num(latest.mod_revision)}.`;
   draw();
 }
@@ -114,13 +144,17 @@ async function save() {
 
   let next = mine.state;
   mine.state = 'saving';
+  if (mine.news === ownWrite) mine.news = '';
   draw();
+  /** @returns {Promise<string | void>} */
   const write = async () => {
     try {
       mine.base = { ...mine.base, mod_revision: await writeItem(mine.id, bytes(text), mine.base, mine.evictable) };
     } catch (error) {
+      if (/** @type {Failure} */ (error).outcome !== 'not_applied' && !isConflict(error)) mine.unconfirmed.add(text);
       if (!isConflict(error)) throw error;
       const { item } = await readItem(mine.id);
+      if (item?.value !== text && adoptOwnWrite(mine, item)) return write();
       Object.assign(mine, { base: item, evictable: item ? !!item.evictable : mine.evictable, news: '' });
       // An earlier attempt, whose response was lost, may have stored this text.
       if (item?.value === text) return 'It already had this value.';
@@ -130,7 +164,9 @@ async function save() {
   };
   const saved = await act(`The key ${nameOf(mine.id)}`, 'saved', write, showKey);
   Object.assign(mine, saved ? { state: 'editing', savedText: text, news: '' } : { state: next });
+  if (saved) mine.unconfirmed.clear();
   if (draft === mine && saved && box.value === text) close();
+  if (draft === mine && !saved && mine.unconfirmed.size) observe(mine.latest); // it may have arrived during the save
   draw();
   if (saved) onChange(true);
 }
@@ -156,7 +192,7 @@ function otherValue(item) {
     h('p', { class: 'asof' }, `The key has this value since revision ${num(item.mod_revision)}.${kept}`),
     h(
       'pre',
-      { class: 'content', tabindex: 0, 'aria-label': 'The other value' },
+      { class: item.value == null ? 'content hex' : 'content', tabindex: 0, 'aria-label': 'The other value' },
       item.value ?? hex(bytes(null, item.value64)),
     ),
   ];

@@ -18,7 +18,8 @@ function roughly(ms) {
 // expiry says when a lease ends unless it is renewed. It returns '' if the lease cannot be read, for example because it belongs to another token.
 export async function expiry(lease) {
   try {
-    const left = parseDuration((await read(`/v1/leases/${leaseID(lease)}`, { limit: 1 })).remaining);
-    return `expires in ${roughly(left)} (${new Date(Date.now() + left).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'short' })})`;
+    const info = await read(`/v1/leases/${leaseID(lease)}`, { limit: 1 }), left = parseDuration(info.remaining);
+    const outage = info.deadline || info.expires_at ? 'keeps running' : 'pauses';
+    return `expires in ${roughly(left)} (${new Date(Date.now() + left).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'short' })}; the time ${outage} during an outage)`;
   } catch { return ''; }
 }

@@ -21,15 +21,16 @@ export async function readItem(id) {
 }
 
 /**
- * writeItem replaces exactly the version that the user has seen, and keeps its expiry.
+ * writeItem replaces exactly the version that the user has seen.
  * @param {KeyID} id
  * @param {Uint8Array} value
  * @param {Item | null} seen null to create the key
  * @param {boolean} evictable
+ * @param {boolean} [keepExpiry]
  * @returns {Promise<number>} the new revision
  */
-export async function writeItem(id, value, seen, evictable) {
-  const condition = seen ? { if_match: seen.mod_revision, keep_lease: true } : { if_none_match: true };
+export async function writeItem(id, value, seen, evictable, keepExpiry = true) {
+  const condition = seen ? { if_match: seen.mod_revision, keep_lease: keepExpiry } : { if_none_match: true };
   const result = await op({ op: 'put', ...id, value64: base64(value), ...condition, ...(evictable && { evictable }) });
   return result.revision;
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	harness "trivet/jepsen-lite/cluster"
@@ -139,4 +140,32 @@ func TestFindingALease(t *testing.T) {
 	search("other")
 	p.says("no response")
 	require.Empty(t, eval[string](p, ids))
+}
+
+func TestAKeySaysWhetherItsTTLPauses(t *testing.T) {
+	c := shared(t)
+	for query, want := range map[string]string{"ttl=1h": "keeps running during an outage", "ttl=1h&ttl_pauses=true": "pauses during an outage"} {
+		key := c.unique("ttl/")
+		c.do("PUT", "/v1/kv/"+key+"?"+query, "")
+		p := c.open("/ui/keys?key=" + key)
+		p.says(want)
+		p.shoot("ttl")
+	}
+}
+
+func TestHexadecimalRowsFitAPhone(t *testing.T) {
+	c := shared(t)
+	key := c.unique("hex/")
+	c.do("PUT", "/v1/kv/"+key, strings.Repeat("\xffbinary ", 40))
+	p := c.open("/ui/keys?key=" + key)
+	for width, rows := range map[int64]int{390: 40, 1200: 20} {
+		p.do(chromedp.EmulateViewport(width, 844))
+		p.until(fmt.Sprintf(`(pre => {
+			const text = new Range();
+			text.selectNodeContents(pre);
+			const lines = new Set([...text.getClientRects()].map(box => box.y)).size;
+			return lines === %d && pre.textContent.split('\n').length === lines && pre.scrollWidth <= pre.clientWidth;
+		})(document.querySelector('pre.content'))`, rows))
+	}
+	p.shoot("hex")
 }

@@ -196,6 +196,7 @@ func TestAnEditKeepsTheKeyEvictable(t *testing.T) {
 	p.press("Save")
 	p.shows("saved")
 	require.Regexp(t, `"lease":\d+.*"evictable":true`, c.item(key))
+	p.yes()
 	p.until(`document.querySelectorAll('.history button')[1].click() ?? true`)
 	p.press("Restore")
 	p.says("was restored")
@@ -244,4 +245,29 @@ func TestAWriteIsReportedOnlyOnceThePaneShowsIt(t *testing.T) {
 	assert.Contains(t, paneAt("was restored"), "first")
 	p.press("Delete")
 	assert.Contains(t, paneAt("was deleted"), "This key does not exist")
+}
+
+func TestASaveWhoseResponseWasLostIsNoConflict(t *testing.T) {
+	c := shared(t)
+	key := c.unique("own/")
+	c.do("PUT", "/v1/kv/"+key, "first")
+	p := c.open("/ui/keys?key=" + key)
+	saveAndLose := func() {
+		end := p.lose(`"put"`)
+		p.press("Save")
+		p.says("may have been saved")
+		end()
+	}
+	p.edit("sent")
+	saveAndLose()
+	p.says("The key has the text that you saved")
+	p.shoot("own-write")
+
+	// The next save may come before the watch reports the write.
+	p.run(`const real = fetch; window.fetch = (url, o) => url.startsWith('/v1/watch') ? Promise.reject(new TypeError('cut off')) : real(url, o)`)
+	p.write("sent again")
+	saveAndLose()
+	p.write("and more")
+	p.press("Save")
+	p.shows("and more")
 }
