@@ -18,6 +18,15 @@ export interface Item extends KeyID {
   prev?: Item;
 }
 
+/** The size of a folder, or without a prefix, that of the keys in no folder. */
+export interface Usage {
+  prefix?: string;
+  prefix64?: string;
+  keys: number;
+  bytes: number;
+  quota?: { limit_bytes: number; used_bytes: number; evictable_bytes?: number; counting: boolean };
+}
+
 /** A gap is rewound if the cluster is behind the watch, because another cluster has replaced it. */
 export type WatchFrame = { type: 'change'; revision: number; events: Item[] } | { type: 'gap'; rewound: boolean };
 

@@ -195,3 +195,41 @@ func TestElementTakesAnyNumberOfChildren(t *testing.T) {
 	p.do(chromedp.Evaluate[chromedp.Void](`void import('/ui/dom.js').then(({ h }) => { window.children = h('p', {}, Array(300000).fill('x')).childNodes.length; })`))
 	p.until(`window.children === 300000`)
 }
+
+func TestEnterOpensNoRowOfThePreviousSearch(t *testing.T) {
+	c := shared(t)
+	prefix := c.unique("twice/") + "/"
+	c.do("PUT", "/v1/kv/"+prefix+"a", "previous")
+	c.do("PUT", "/v1/kv/"+prefix+"b", "wanted")
+	p := c.open("/ui/keys?in=" + prefix)
+	p.until(rowNames + ` === 'a,b'`)
+	p.run(`window.held = new Promise(release => window.release = release)`)
+	p.afterResponse("/v1/kv?", `await held`)
+	p.run(`const box = document.getElementById('find'); box.value += 'b'; box.focus()`)
+	p.do(chromedp.KeyEvent("\r\r"))
+	require.NotContains(t, eval[string](p, `location.search`), "key=")
+	p.run(`release()`)
+	p.until(rowNames + ` === 'b'`)
+	p.do(chromedp.KeyEvent("\r"))
+	p.shows("wanted")
+}
+
+func TestALinkShowsItsKeyInTheTree(t *testing.T) { followALinkIntoALargeFolder(shared(t)) }
+
+func followALinkIntoALargeFolder(c *cluster) {
+	prefix := c.unique("team/users") + "/"
+	c.putKeys(prefix, 500)
+	c.putKeys(prefix+"450/", 300)
+	p := c.open("/ui/keys?key=" + prefix + "450/250")
+	p.until(`(row => row.textContent === '250' && row.contains(document.elementFromPoint(100, row.getBoundingClientRect().y + 5)))(document.querySelector('.row[aria-selected=true]'))`)
+	p.shoot("linked")
+
+	p = c.open("/ui/keys?in=" + prefix + "&key=" + prefix + "400")
+	p.until(`!!document.querySelector('.row[aria-selected=true]')`)
+	p.awaitRefresh("keys_only")
+	p.run(`document.querySelector('.tree').scrollTop = 0`)
+	p.until(rowNames + `.startsWith('Show the first keys,301,302,')`)
+	p.shoot("skipped")
+	p.run(`document.querySelector('.row').click()`)
+	p.until(rowNames + `.startsWith('000,001,')`)
+}
