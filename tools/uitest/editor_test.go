@@ -168,6 +168,7 @@ func TestRestoreReplacesNoUnseenValueAndDropsNoExpirySilently(t *testing.T) {
 		p.until(fmt.Sprintf(`document.querySelectorAll('.history button')[%d].click() ?? true`, versions-1))
 		p.shows("old")
 	}
+	p.yes()
 	openOldest(2)
 	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "unseen")
 	p.until(`document.querySelectorAll('.history button').length === 3`)
