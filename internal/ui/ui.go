@@ -10,6 +10,7 @@ import (
 	"hash/fnv"
 	"mime"
 	"path"
+	"regexp"
 	"strings"
 	"sync"
 )
@@ -52,6 +53,9 @@ var all = sync.OnceValue(func() map[string]File {
 		if err != nil {
 			panic(err)
 		}
+		if path.Ext(e.Name()) == ".js" {
+			plain = withoutComments(plain)
+		}
 		var b bytes.Buffer
 		w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // fails only for an invalid level
 		_, _ = w.Write(plain)
@@ -62,6 +66,15 @@ var all = sync.OnceValue(func() map[string]File {
 	}
 	return found
 })
+
+// withoutComments removes the comments that begin a line, which a browser does not need. It keeps the line numbers.
+// It does not parse the script, so no line within a template literal may begin like a comment.
+func withoutComments(script []byte) []byte {
+	comment := regexp.MustCompile(`(?m)^ *(//.*|/\*(?s:.*?)\*/)`)
+	return comment.ReplaceAllFunc(script, func(text []byte) []byte {
+		return bytes.Repeat([]byte("\n"), bytes.Count(text, []byte("\n")))
+	})
+}
 
 // typeOf returns a file's media type. For .js, .css and .svg files, it ignores the system's table, which may be
 // wrong.

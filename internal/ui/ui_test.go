@@ -16,3 +16,8 @@ func TestUIStaysWithinItsSizeLimit(t *testing.T) {
 	require.Greater(t, size, 10_000)
 	require.Less(t, size, 80_000)
 }
+
+func TestScriptsLoseOnlyTheirLeadingComments(t *testing.T) {
+	script := "// one\n  /**\n   * two\n   */\n/** @type {T} */ (a).b('http://c', '/*'); // three\n/* four */\n"
+	require.Equal(t, "\n\n\n\n (a).b('http://c', '/*'); // three\n\n", string(withoutComments([]byte(script))))
+}
