@@ -35,6 +35,7 @@ var (
 	orderTurn  = flag.Duration("orders-turn", 30*time.Second, "length of a turn in the orders workload")
 	orderFile  = flag.String("write-orders", "", "only write the orders to this file, as JSON Lines")
 	single     = flag.Bool("single", false, "run only the orders workload, on one Trivet member")
+	secure     = flag.Bool("tls", false, "use TLS and authentication in the orders workload")
 	serveFlags = flag.String("serve", "", "more flags for trivet serve in the orders workload, such as --quota=8GiB")
 )
 
@@ -59,6 +60,9 @@ func run(ctx context.Context) error {
 	if *orderCount < orders.PerCustomer || *orderTurn <= 0 {
 		return fmt.Errorf("-orders must be at least %d, and -orders-turn must be positive", orders.PerCustomer)
 	}
+	if *single && *secure {
+		return errors.New("-single and -tls cannot be combined")
+	}
 	if *orderFile != "" {
 		return orders.WriteFile(*orderFile, *orderCount)
 	}
@@ -81,7 +85,7 @@ func run(ctx context.Context) error {
 		}
 	}
 	trivet := systems.Trivet{Binary: *binary, Single: *single, Flags: strings.Fields(*serveFlags)}
-	return ordersBench{trivet, *orderCount, *orderTurn}.run(ctx, dir, os.Stdout)
+	return ordersBench{trivet, *orderCount, *orderTurn, *secure}.run(ctx, dir, os.Stdout)
 }
 
 func runShop(ctx context.Context, dir string, selected *regexp.Regexp) error {

@@ -23,6 +23,7 @@ type ordersBench struct {
 	trivet systems.Trivet
 	size   int
 	turn   time.Duration
+	secure bool
 }
 
 // ordersCallers lists the numbers of connections that each workload tries. A system is judged by its better rate.
@@ -79,7 +80,7 @@ func (b ordersBench) measure(ctx context.Context, name string, system systems.Sy
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	if r.cluster, err = system.Start(ctx, systems.Env{Dir: dir}); err != nil {
+	if r.cluster, err = system.Start(ctx, systems.Env{Dir: dir, Secure: b.secure}); err != nil {
 		return nil, err
 	}
 	defer r.cluster.Close()

@@ -26,11 +26,11 @@ func postgresDir(t *testing.T) string {
 }
 
 func TestOrdersReportEveryOperation(t *testing.T) {
-	for _, single := range []bool{false, true} {
+	for _, mode := range []struct{ single, secure bool }{{}, {single: true}, {secure: true}} {
 		var out strings.Builder
-		b := ordersBench{systems.Trivet{Binary: testBinary, Single: single}, 500, 50 * time.Millisecond}
+		b := ordersBench{systems.Trivet{Binary: testBinary, Single: mode.single}, 500, 50 * time.Millisecond, mode.secure}
 		require.NoError(t, b.run(t.Context(), postgresDir(t), &out))
-		require.Equal(t, !single, strings.Contains(out.String(), "PostgreSQL"))
+		require.Equal(t, !mode.single, strings.Contains(out.String(), "PostgreSQL"))
 		for _, operation := range []string{"Import", "Get", "Patch", "Query"} {
 			require.Regexp(t, operation+`, per second \| [1-9]`, out.String())
 			require.Contains(t, out.String(), operation+", CPU µs of the busiest server")

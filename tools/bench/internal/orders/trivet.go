@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
@@ -14,7 +15,7 @@ import (
 	"trivet/bench/internal/systems"
 )
 
-// Trivet is administered with the command line, and called over plain HTTP/1.1.
+// Trivet is administered with the command line, and called over HTTP/1.1 without a client library.
 type Trivet struct {
 	Program systems.Trivet
 	Cluster systems.RaftCluster
@@ -100,17 +101,21 @@ func (t Trivet) dial(ctx context.Context) (*httpConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	host := strings.TrimPrefix(t.Cluster.Endpoints()[leader], "http://")
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", host)
+	_, host, _ := strings.Cut(t.Cluster.Endpoints()[leader], "://")
+	dial, headers := new(net.Dialer).DialContext, "Host: "+host+"\r\n"
+	if config, token := systems.Credentials(t.Cluster); config != nil {
+		dial, headers = (&tls.Dialer{Config: config}).DialContext, headers+"Authorization: Bearer "+token+"\r\n"
+	}
+	conn, err := dial(ctx, "tcp", host)
 	if err != nil {
 		return nil, err
 	}
-	return &httpConn{host: host, conn: conn, in: bufio.NewReaderSize(conn, 16<<10)}, nil
+	return &httpConn{headers: headers, conn: conn, in: bufio.NewReaderSize(conn, 16<<10)}, nil
 }
 
 // httpConn sends one request at a time from the caller's goroutine, as a pgx connection does.
 type httpConn struct {
-	host    string
+	headers string // of every request
 	conn    net.Conn
 	in      *bufio.Reader
 	request []byte
@@ -121,7 +126,7 @@ func (c *httpConn) do(ctx context.Context, target, mediaType, body string) error
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	c.request = fmt.Appendf(c.request[:0], "%s HTTP/1.1\r\nHost: %s\r\n", target, c.host)
+	c.request = fmt.Appendf(c.request[:0], "%s HTTP/1.1\r\n%s", target, c.headers)
 	if body != "" {
 		c.request = fmt.Appendf(c.request, "Content-Type: %s\r\nContent-Length: %d\r\n", mediaType, len(body))
 	}

@@ -45,6 +45,9 @@ func (t Trivet) Run(ctx context.Context, c Cluster, args ...string) ([]byte, err
 	var stderr strings.Builder
 	cmd := t.command(ctx, args...)
 	cmd.Args, cmd.Stderr = append(cmd.Args, "--endpoints", strings.Join(c.Endpoints(), ",")), &stderr
+	if c, ok := c.(*trivetCluster); ok && c.env.Secure {
+		cmd.Args = append(cmd.Args, "--certs", c.harness.AdminDir)
+	}
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("trivet %s: %w: %s", args[0], err, &stderr)
@@ -86,7 +89,7 @@ func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	return started(c, c.start(ctx, members...))
 }
 
-// startSecure starts the members, and creates a token for the benchmark's keys.
+// startSecure starts the members, and creates a token for the benchmarks' keys.
 func (c *trivetCluster) startSecure(ctx context.Context, t Trivet) (err error) {
 	if c.tls, _, err = c.harness.Credentials(); err != nil {
 		return err
@@ -94,7 +97,7 @@ func (c *trivetCluster) startSecure(ctx context.Context, t Trivet) (err error) {
 	if err := c.start(ctx, 0, 1, 2); err != nil {
 		return err
 	}
-	token, err := t.command(ctx, "token", "create", "bench", "--write", load.Prefix, "--certs", c.harness.AdminDir).Output()
+	token, err := t.command(ctx, "token", "create", "bench", "--write", load.Prefix, "--write", "orders/", "--metrics", "--certs", c.harness.AdminDir).Output()
 	if err != nil {
 		return fmt.Errorf("trivet token create: %w", err)
 	}
@@ -110,6 +113,14 @@ func (c *trivetCluster) scheme() string {
 }
 
 func (c *trivetCluster) Endpoints() []string { return c.urls(c.scheme()) }
+
+// Credentials returns what a service needs to call a secured Trivet cluster. For any other, the configuration is nil.
+func Credentials(c Cluster) (_ *tls.Config, token string) {
+	if c, ok := c.(*trivetCluster); ok {
+		return c.tls, c.token
+	}
+	return nil, ""
+}
 
 // ProfileURLs returns the URLs of the members' CPU profiles, or nil if c is not a Trivet cluster.
 func ProfileURLs(c Cluster) (urls []string) {
