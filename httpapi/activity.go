@@ -115,6 +115,9 @@ func (s *Server) recordActivity() {
 		if replaying {
 			sample.Evictions = 0
 		}
+		if !stats.HasLeader || stats.AppliedIndex < replayEnd {
+			sample.Revision = 0 // the cluster may be far ahead, and its older writes would seem to be new
+		}
 		sample.Heard, sample.Silent = heard, silent
 		sample.AcceptsConnections = s.sampleConnLimit()
 		s.activity.add(sample)

@@ -100,6 +100,28 @@ func TestActivityKeepsTenMinutesOfSamples(t *testing.T) {
 	})
 }
 
+// The web UI dates a write by the first sample that has its revision.
+func TestActivityHasNoRevisionUntilARestartedMemberHasAppliedItsLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := &probingNode{newSoloNode(), nil}
+		node.counted = raftnode.Stats{LastIndex: 10}
+		s, err := New(node, Config{})
+		require.NoError(t, err)
+		go s.recordActivity()
+		time.Sleep(time.Second) // between two samples
+		var known []bool
+		for _, stats := range []raftnode.Stats{{}, {HasLeader: true, AppliedIndex: 5}, {AppliedIndex: 10}, {HasLeader: true, AppliedIndex: 10}} {
+			node.counted = stats
+			time.Sleep(activityStep)
+			doc := sumUp(map[string][]*trivetpb.ActivitySample{"n1": s.activity.after(0)}, 0, uint64(time.Now().UnixMilli()))
+			known = append(known, doc.All.Revision[len(doc.T)-1] != nil)
+		}
+		require.Equal(t, []bool{false, false, false, true}, known)
+		require.NoError(t, s.Close())
+		synctest.Wait()
+	})
+}
+
 func TestWebUIIsServed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{RequireToken: true})
 	r := d.do("GET", "/ui", "")

@@ -112,7 +112,11 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 	a.Reads, a.Writes, a.Errors = append(a.Reads, perSecond(sum.Reads)), append(a.Writes, perSecond(sum.Writes)), append(a.Errors, perSecond(sum.Errors))
 	a.ReadP50, a.ReadP99 = append(a.ReadP50, quantile(.5, readTimes)), append(a.ReadP99, quantile(.99, readTimes))
 	a.WriteP50, a.WriteP99 = append(a.WriteP50, quantile(.5, writeTimes)), append(a.WriteP99, quantile(.99, writeTimes))
-	a.Revision, a.Evictions = append(a.Revision, &sum.Revision), append(a.Evictions, perSecond(evictionsIn(samples)))
+	var revision *uint64
+	if sum.Revision != 0 { // 0 means that no member knew it
+		revision = &sum.Revision
+	}
+	a.Revision, a.Evictions = append(a.Revision, revision), append(a.Evictions, perSecond(evictionsIn(samples)))
 }
 
 // evictionsIn returns the evictions of one step. Every member counts the same ones, but a member that catches up

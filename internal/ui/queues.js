@@ -15,7 +15,7 @@ const states = { ready: 'Ready jobs', in_flight: 'Jobs in flight', delayed: 'Del
 
 const holdsGroup = 'A deleted job holds its group, and counts as in flight, until its worker ends the attempt or it times out.';
 
-const age = s => s < 60 ? 'under 1 min' : s < 7200 ? `${Math.floor(s / 60)} min` : `${num(Math.floor(s / 3600))} h`;
+const age = s => s < 60 ? 'under 1 min' : s < 7200 ? `${Math.floor(s / 60)} min` : s < 172800 ? `${Math.floor(s / 3600)} h` : `${num(Math.round(s / 86400))} days`;
 
 const address = params => '/ui/queues?' + new URLSearchParams(params);
 const url = (queue, path) => `/v1/queues/${encodeURIComponent(queue)}${path}`;

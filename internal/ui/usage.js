@@ -143,7 +143,7 @@ export function openUsage(pane, prefix, back) {
     const facts = found && [
       some(found.folders, 'folder'),
       size(found.bytes),
-      hasQuotas && `${num(found.near)} near ${found.near === 1 ? 'its' : 'their'} quota (80% or more)`,
+      hasQuotas && `${num(found.near)} at 80% of ${found.near === 1 ? 'its' : 'their'} quota or more`,
       `as of ${clock(found.at)}`,
     ];
     patch(

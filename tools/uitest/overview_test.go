@@ -156,6 +156,8 @@ func TestAMemberThatStartsAloneSaysOnlyWhatItKnows(t *testing.T) {
 	p := c.open("/ui/")
 	p.says("n1 cannot reach a quorum.")
 	assert.NotContains(t, p.text(), "Open this page on")
+	p.says("n1 has had no leader since it started.")
+	assert.Equal(t, "–", eval[string](p, `document.querySelector('.facts dd').textContent`), "the number of keys")
 	p.shoot("alone")
 	p.run(`document.querySelector('nav [data-page=leases]').click()`)
 	require.NotContains(t, p.text(), "requires an admin token")

@@ -38,7 +38,7 @@ func TestTheFullestOfManyTenantsComesFirst(t *testing.T) {
 	p := c.open("/ui/keys?in=team/")
 	p.follow("Usage")
 	p.follow("tenants/")
-	p.says("10,005 folders", "2 near their quota")
+	p.says("10,005 folders", "2 at 80% of their quota or more")
 	p.until(usageNames + `.startsWith('zenith/,<b>acme/,whale/')`)
 	require.Equal(t, 2, eval[int](p, `document.querySelectorAll('[aria-label=Usage] .warn').length`))
 	p.fits()
