@@ -19,9 +19,6 @@ const elections = (n, minutesAgo, cause = 'election') => Array(n).fill({ kind: '
 `
 
 func TestVerdictNamesTheWorstProblem(t *testing.T) {
-	if _, err := exec.LookPath("node"); err != nil {
-		t.Skip("Node.js is not installed")
-	}
 	cases := []struct{ change, level, title, detail string }{
 		{``, "ok", "All three members are healthy.", "One can fail"},
 		{`m.length = 1`, "ok", "The only member is healthy.", "Add two more"},
@@ -57,24 +54,32 @@ func TestVerdictNamesTheWorstProblem(t *testing.T) {
 		{`l.events = elections(3, 10)`, "ok", "All three members are healthy.", "changed 3 times in 15 minutes"},
 	}
 
-	// Node loads a .js file as a module only inside a package that says so.
-	dir := t.TempDir()
-	require.NoError(t, os.CopyFS(dir, os.DirFS(".")))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte(`{"type": "module"}`), 0o600))
 	script := "import { verdict } from './verdict.js';\n"
 	for _, c := range cases {
 		script += "{" + healthyState + c.change + ";\nconsole.log(JSON.stringify(verdict(l))); }\n"
 	}
-	node := exec.Command("node", "--input-type=module")
-	node.Dir, node.Stdin, node.Stderr = dir, strings.NewReader(script), t.Output()
-	out, err := node.Output()
-	require.NoError(t, err)
-
-	verdicts := json.NewDecoder(strings.NewReader(string(out)))
+	verdicts := json.NewDecoder(strings.NewReader(runModule(t, script)))
 	for _, c := range cases {
 		var got struct{ Level, Title, Detail string }
 		require.NoError(t, verdicts.Decode(&got))
 		require.Equal(t, c.level+": "+c.title, got.Level+": "+got.Title, c.change)
 		require.Contains(t, got.Detail, c.detail, c.change)
 	}
+}
+
+// runModule runs a script that can import the UI's modules in Node.js, and returns its output.
+func runModule(t *testing.T, script string) string {
+	t.Helper()
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skip("Node.js is not installed")
+	}
+	// Node loads a .js file as a module only inside a package that says so.
+	dir := t.TempDir()
+	require.NoError(t, os.CopyFS(dir, os.DirFS(".")))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "package.json"), []byte(`{"type": "module"}`), 0o600))
+	node := exec.Command("node", "--input-type=module")
+	node.Dir, node.Stdin, node.Stderr = dir, strings.NewReader(script), t.Output()
+	out, err := node.Output()
+	require.NoError(t, err)
+	return string(out)
 }
