@@ -80,13 +80,16 @@ export function open(id, item) {
 }
 
 /**
- * adoptOwnWrite makes a version the base if it has the text of an unconfirmed save, and returns whether it did.
+ * adoptOwnWrite makes a version the base if an unconfirmed save may have written it, and returns whether it did. A save
+ * is conditional, so it can only have written the version that follows the base.
  * @param {Draft} draft
  * @param {Item | null} item
  */
 function adoptOwnWrite(draft, item) {
   if (item?.value == null || !draft.unconfirmed.has(item.value)) return false;
-  if (item.mod_revision <= (draft.base?.mod_revision ?? 0)) return false;
+  const { base } = draft;
+  if (item.version !== (base?.version ?? 0) + 1) return false;
+  if (base && item.create_revision !== base.create_revision) return false;
   Object.assign(draft, { base: item, evictable: !!item.evictable, savedText: item.value });
   draft.unconfirmed.clear();
   return true;
@@ -149,13 +152,16 @@ async function save() {
   /** @returns {Promise<string | void>} */
   const write = async () => {
     try {
-      mine.base = { ...mine.base, mod_revision: await writeItem(mine.id, bytes(text), mine.base, mine.evictable) };
+      const revision = await writeItem(mine.id, bytes(text), mine.base, mine.evictable);
+      const version = (mine.base?.version ?? 0) + 1;
+      mine.base = { create_revision: revision, ...mine.base, mod_revision: revision, version };
     } catch (error) {
       if (/** @type {Failure} */ (error).outcome !== 'not_applied' && !isConflict(error)) mine.unconfirmed.add(text);
       if (!isConflict(error)) throw error;
       const { item } = await readItem(mine.id);
       if (item?.value !== text && adoptOwnWrite(mine, item)) return write();
       Object.assign(mine, { base: item, evictable: item ? !!item.evictable : mine.evictable, news: '' });
+      mine.unconfirmed.clear(); // they were conditional on the previous base
       // An earlier attempt, whose response was lost, may have stored this text.
       if (item?.value === text) return 'It already had this value.';
       next = 'conflict';

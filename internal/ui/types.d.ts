@@ -10,6 +10,7 @@ export interface Item extends KeyID {
   type?: 'put' | 'delete';
   value?: string;
   value64?: string;
+  create_revision?: number;
   mod_revision: number;
   version?: number;
   lease?: number | string;

@@ -272,3 +272,29 @@ func TestASaveWhoseResponseWasLostIsNoConflict(t *testing.T) {
 	p.press("Save")
 	p.shows("and more")
 }
+
+func TestAnotherWriteOfTheSameTextIsNotTakenForALostSave(t *testing.T) {
+	c := shared(t)
+	key := c.unique("switch/")
+	c.do("PUT", "/v1/kv/"+key, "off")
+	p := c.open("/ui/keys?key=" + key)
+	p.edit("on")
+	p.run(`window.realFetch = fetch; window.fetch = (url, o) => o?.body?.includes('"put"') ? Promise.reject(new TypeError('cut off')) : realFetch(url, o)`)
+	p.press("Save")
+	p.says("may have been saved")
+	p.run(`window.fetch = realFetch`)
+
+	// From this write on, the save can no longer be applied.
+	c.do("PUT", "/v1/kv/"+key, "paused")
+	c.do("PUT", "/v1/kv/"+key, "on")
+	p.until(listedVersions + `.length === 3`)
+	require.NotContains(t, p.text(), "the text that you saved")
+	p.write("mine")
+	p.press("Save")
+	p.until(`!!` + button("Overwrite"))
+
+	// Nor is the save recognized later, when the draft has another base.
+	c.do("PUT", "/v1/kv/"+key, "on")
+	p.until(listedVersions + `.length === 4`)
+	require.NotContains(t, p.text(), "the text that you saved")
+}
