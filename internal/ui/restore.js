@@ -34,16 +34,18 @@ export function whyNotRestorable(id, current) {
 }
 
 /**
- * agreeOnExpiry asks before a version that had an expiry is restored, because the history does not say when that was.
+ * expiryQuestion returns what to ask before a version is restored, or ''. The history does not say when one expired.
  * @param {Item} version
  * @param {Item | null} current
  */
-export async function agreeOnExpiry(version, current) {
-  if (!version.lease) return true;
+export async function expiryQuestion(version, current) {
+  if (!version.lease) return '';
   const question = current?.lease
     ? `Restore it with the key's current expiry? The key then ${(await expiry(current.lease)) || 'still expires'}.`
-    : 'Restore it as a permanent key?';
-  return confirm(`This version had an expiry, which the history does not record. ${question}`);
+    : version.evictable
+      ? 'Restore it without an expiry? It can still be evicted.'
+      : 'Restore it as a permanent key?';
+  return `This version had an expiry, which the history does not record. ${question}`;
 }
 
 /**

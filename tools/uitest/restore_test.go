@@ -34,7 +34,8 @@ func restoreAcrossExpiries(c *cluster) {
 	p.openVersion(1)
 	p.shows("oops")
 	p.press("Restore")
-	p.until(`asked[0].includes('permanent')`)
+	p.until(`asked.length > 0`)
+	require.Contains(t, eval[string](p, `asked[0]`), "without an expiry? It can still be evicted.")
 	require.Equal(t, "permanent", c.do("GET", "/v1/kv/"+key, ""))
 
 	p.press("Show current")
@@ -45,6 +46,24 @@ func restoreAcrossExpiries(c *cluster) {
 	p.press("Restore")
 	p.says("written 5 times", "expires in 3 h")
 	require.Contains(t, eval[string](p, `asked[0]`), "expires in 3 h")
+}
+
+func TestARestoreEndsWhenTheUserLeavesBeforeItsQuestion(t *testing.T) {
+	c := shared(t)
+	key := c.unique("left/")
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "old")
+	c.do("PUT", "/v1/kv/"+key+"?ttl=1h", "new")
+	p := c.open("/ui/keys?key=" + key)
+	p.yes()
+	p.openVersion(1)
+	p.run(`window.slow = Promise.withResolvers()`)
+	p.afterResponse("/v1/leases/", `await slow.promise`)
+	p.press("Restore")
+	p.press("Show current")
+	p.run(`slow.resolve()`)
+	p.awaitRefresh("/v1/status")
+	require.Empty(t, eval[[]string](p, `asked`))
+	require.Equal(t, "new", c.do("GET", "/v1/kv/"+key, ""))
 }
 
 func TestARestoreWhoseResponseWasLostCanBeRepeated(t *testing.T) {
