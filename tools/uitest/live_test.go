@@ -84,7 +84,39 @@ func TestEveryPageSaysHowOldItIs(t *testing.T) {
 	}
 }
 
-func TestManyTabsDoNotBlockEachOther(t *testing.T) { manyTabs(shared(t)) }
+// Seven of the tabs have a watch, which is one more than a browser has HTTP/1 connections.
+func TestTenTabsDoNotBlockEachOther(t *testing.T) {
+	c := shared(t)
+	name := c.unique("tabs")
+	prefix := name + "/"
+	key := prefix + "tenant/a"
+	c.do("PUT", "/v1/kv/"+key, `{"text":"first"}`)
+	c.do("PUT", "/v1/indexes/"+name, `{"prefix":"`+prefix+`","fields":[{"field":"/text","type":"text"}]}`)
+	var watching []*tab
+	for range 4 {
+		p := c.open("/ui/watch?in=" + prefix)
+		p.says("Waiting for the first change")
+		watching = append(watching, p)
+	}
+	for range 3 {
+		p := c.open("/ui/keys?in=" + prefix + "&key=" + key)
+		p.until(listedVersions + `.length === 1`)
+		watching = append(watching, p)
+	}
+	overview, usage, index := c.open("/ui/"), c.open("/ui/keys?usage&in="+prefix), c.open("/ui/indexes?index="+name)
+	usage.until(usageNames + ` === 'tenant/'`)
+
+	c.do("PUT", "/v1/kv/"+key, `{"text":"for all"}`)
+	for _, p := range watching {
+		p.says("for all")
+	}
+	index.query(condition{"/text", "==", "for all", ""})
+	index.finds("a")
+	c.do("PUT", "/v1/kv/"+prefix+"z/a", `{}`)
+	usage.press("Refresh")
+	usage.until(usageNames + ` === 'tenant/,z/'`)
+	overview.says("via n1", "Recent events")
+}
 
 func manyTabs(c *cluster) {
 	key := c.unique("tabs/")
