@@ -301,7 +301,11 @@ func requireMatch(t *testing.T, records []record, changes []change, unknown, rep
 		require.Equal(t, []any{"write", unknown, unknown, replayed}, []any{r.Msg, r.Outcome == "unknown", r.Revision == 0, r.Replayed}, "%s", shown)
 		require.True(t, slices.ContainsFunc(slices.Concat(someKeys, []string{"queues/on/"}), func(key string) bool { return isAudited(key) && r.names(key) }),
 			"a record is outside the prefixes: %s", shown)
-		if !unknown && r.Op != "touch" { // a new TTL may leave the key's revision unchanged
+		// A transaction may both write and delete a key. Each step has a record, but the key changes at most once.
+		undone := slices.ContainsFunc(records, func(o record) bool {
+			return r.Key != nil && o.Key != nil && *o.Key == *r.Key && o.Revision == r.Revision && (o.Op == "delete") != (r.Op == "delete")
+		})
+		if !unknown && !undone && r.Op != "touch" { // a new TTL may leave the key's revision unchanged
 			require.True(t, slices.ContainsFunc(changes, func(c change) bool { return explains(r, c) }), "a record has no change in %+v: %s", changes, shown)
 		}
 	}
