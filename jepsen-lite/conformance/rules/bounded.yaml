@@ -101,9 +101,9 @@
 
 - rule: the remembered revision starts again on a successor cluster, also for a read that is being retried
   steps:
-    - {proxy: [{do: respond, status: 403, body: *denied, headers: {Trivet-Cluster: a, Trivet-Revision: "900"}}], as: former}
-    - {get: [$id], fails: forbidden}
-    - {former.end: []}
+    # No request may reach the member, whose cluster is neither of these. That includes second attempts, and probes.
+    - {proxy: [{match: $id/former, do: respond, status: 403, body: *denied, headers: {Trivet-Cluster: a, Trivet-Revision: "900"}}]}
+    - {get: [$id/former], fails: forbidden}
     - proxy:
         - match: min_revision=900\b
           do: respond
@@ -112,8 +112,8 @@
           headers: &successor {Trivet-Cluster: b, Trivet-Recovered-From: a, Trivet-Revision: "5"}
       differs: go-revision-of-a-retry
     - {proxy: [{match: min_revision=5\b, do: respond, status: 403, body: *denied, headers: *successor}]}
+    - {proxy: [{match: $id/default|^GET /readyz, do: respond, status: 403, body: *denied, headers: *successor}]}
     - {get: [$id], with: {max_staleness: 60}, fails: forbidden, differs: go-revision-of-a-retry}
-    - {proxy: [{match: $id/default, do: respond, status: 403, body: *denied, headers: *successor}]}
     - {get: [$id/default], fails: forbidden}
     - {get: [$id], with: {max_staleness: 60}, fails: forbidden}
 

@@ -44,6 +44,9 @@
     - transaction: []
       function: [{each: {i: !range [1, 300]}, all: [{tx.delete: [$id]}, {tx.put: [$id, $i]}]}]
     - {get: [$id], returns: {value: 300, version: 1}}
+
+- rule: each addition to a key takes room in the transaction
+  steps:
     - transaction: []
       function: [{each: {i: !range [1, 512]}, tx.add: [$id, 1]}, {tx.add: [$id, 1], fails: too_large}]
       fails: too_large
