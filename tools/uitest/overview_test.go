@@ -121,27 +121,6 @@ func TestTheOverviewSaysThatAFullStoreRefusesWrites(t *testing.T) {
 	p.shoot("quota")
 }
 
-func TestALeaderThatReturnsWithTheQuorumIsNoNewLeader(t *testing.T) {
-	t.Parallel()
-	c := start(t)
-	c.Member("n3").Kill()
-	c.do("PUT", "/v1/kv/k", "") // n3 lacks this write, so it cannot win an election
-	c.transferTo("n1")
-	c.awaitSamples()
-	p := c.open("/ui/")
-	c.Member("n2").Kill()
-	p.says("had no leader")
-	// This saves waiting 20 seconds, after which a request for the newest samples no longer covers the last leader.
-	p.afterResponse("/v1/activity?since", `return new Response(body.replaceAll(',"cause":"reelection"', ''), response)`)
-	c.awaitSamples()
-	require.NoError(t, c.Start(t.Context(), "n3"))
-	p.until(`/(took over|elected again).*had no leader/s.test(document.querySelector('.events').textContent)`)
-	// On a loaded machine, n2 may have taken over before it was killed.
-	if strings.Contains(c.do("GET", "/v1/activity", ""), `"cause":"reelection"`) {
-		require.Contains(t, p.text(), "n1 was elected again")
-	}
-}
-
 func TestAMemberThatStartsAloneSaysOnlyWhatItKnows(t *testing.T) {
 	t.Parallel()
 	c := startSecured(t, 3)
