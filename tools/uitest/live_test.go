@@ -199,7 +199,8 @@ func TestEventsThatWereShownOutliveAllMembers(t *testing.T) {
 	shown := eval[string](p, `[...document.querySelectorAll('.events li')].find(li => li.textContent.includes('n2 took over')).textContent`)
 
 	serve(t, c.Cluster)
-	p.says("are healthy", "n1 restarted")
+	p.says("n1 restarted")
+	p.until(`!!document.querySelector('.members .leader')`) // on a loaded machine, the verdict may warn of elections
 	p.awaitRefresh("/v1/activity?since")
 	require.Contains(t, eval[string](p, `document.querySelector('.events').textContent`), shown)
 	p.shoot("events")
