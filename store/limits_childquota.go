@@ -205,10 +205,11 @@ func (a *applier) setChildQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 		return a.addChildQuota(i, c)
 	}
 	q := a.limits.childQuotas[i]
+	isNew := q.LimitBytes == 0 && a.Settings.Level >= levels.WholeQuotas // only overrides have outlasted its removal
 	q.LimitBytes = c.LimitBytes
 	q.sweepAll()
-	if c.Indexes != nil && *c.Indexes != q.Indexes {
-		q.Indexes = *c.Indexes
+	if indexes := a.countsIndexes(c); (isNew || c.Indexes != nil) && indexes != q.Indexes {
+		q.Indexes = indexes
 		q.restartCount()
 		a.countChildren(q, a.budget.work+firstCountWork)
 	}

@@ -39,6 +39,16 @@ func TestANewQuotaCountsIndexEntriesUnlessItDeclines(t *testing.T) {
 	}
 }
 
+func TestAChildQuotaThatIsSetAfterItsRemovalIsNew(t *testing.T) {
+	for level, want := range map[uint64]bool{levels.WholeQuotas - 1: false, levels.WholeQuotas: true} {
+		s := storeAt(t, level)
+		fine(t, s, 0, countingIndexes(eachCommand("t/", 1000), false), quotaCommand("t/big/", 9000), eachCommand("t/", 0), eachCommand("t/", 1000))
+		q, ok := view(t, s, 0).QuotaOf("t/big/")
+		require.True(t, ok)
+		require.Equal(t, want, q.Indexes, level)
+	}
+}
+
 func TestAFullPrefixFailsNoIndexBuild(t *testing.T) {
 	s := storeAt(t, levels.WholeQuotas-1)
 	do(t, s, putOp("d/1", `{"n":"1","text":"long"}`), putOp("d/2", `{"n":"2"}`), putOp("d/3", `{"n":"3"}`))
