@@ -1,5 +1,6 @@
 /** @import { ApiOptions } from './api.js' */
 /** @import { ConditionOptions, ReadOptions } from './types.js' */
+import { isPromise } from 'node:util/types';
 import { checkTypes } from './arguments.js';
 import { requireValues } from './conditions.js';
 import { milliseconds } from './duration.js';
@@ -17,6 +18,9 @@ export function warn(message, detail) {
 /** Refuses anything but an object with known fields. @type {(what: string, fields: unknown, ...known: string[]) => void} */
 export function refuseUnknown(what, fields, ...known) {
   if (typeof fields !== 'object' || fields === null) throw new TypeError(`${what} must be an object, not ${fields === null ? null : typeof fields}`);
+  // These show no fields, so a call would ignore the conditions that they hold.
+  if (isPromise(fields)) throw new TypeError(`${what} must be an object, not a promise: await it`);
+  if (Symbol.iterator in fields) throw new TypeError(`${what} must be an object with fields, not a collection`);
   for (const name of Object.keys(fields)) {
     if (!known.includes(name)) throw new TypeError(`unknown field ${name} in ${what}: the fields are ${known.join(', ')}`);
   }

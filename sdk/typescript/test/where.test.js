@@ -83,6 +83,17 @@ test('patchAll does not take its options for a forgotten patch', async () => {
   assert.deepEqual([value, version], [{ where: 'oslo' }, 2]);
 });
 
+test('a bulk call refuses options in which it cannot see a where', async () => {
+  const own = `${randomUUID()}/`;
+  const where = [['/n', '==', 1]];
+  await trivet.put(`${own}a`, {});
+  for (const options of [Promise.resolve({ where }), new Map([['where', where]]), []]) {
+    await assert.rejects(trivet.deleteAll(own, options), TypeError);
+    await assert.rejects(trivet.patchAll(own, { seen: true }, options), TypeError);
+  }
+  assert.equal((await trivet.get(`${own}a`)).version, 1);
+});
+
 test('a signal stops a bulk call', async () => {
   await assert.rejects(trivet.deleteAll(prefix, { signal: AbortSignal.abort() }), {
     code: 'aborted',
