@@ -55,13 +55,14 @@ func OnProgress(report func(changed uint64)) ProgressOption { return ProgressOpt
 // document that could not be changed, if there is one. Error.Outcome concerns only the group that failed.
 //
 // PatchAll returns [ErrBadRequest] for an empty patch, for the zero Conditions, for an empty prefix, and for one that
-// overlaps "queues/" or "pools/".
+// overlaps "queues/" or "pools/". It needs feature level 14.
 func (c *Client) PatchAll(ctx context.Context, prefix string, patch []byte, opts ...BulkOption) (uint64, error) {
 	b := &bulkChange{c: c, name: "patch all under " + quoteShort(prefix), prefix: prefix, changeBytes: len(patch)}
 	if fault := jsondoc.BulkPatchFault(patch); fault != "" {
 		return 0, refusal(b.name, trivetpb.Code_BAD_REQUEST, "%s", fault)
 	}
 	b.change = func(key string) Op { return validPatchOp(key, patch, &noParams) }
+	b.patches = true
 	return b.run(ctx, opts)
 }
 
@@ -96,6 +97,7 @@ type bulkChange struct {
 	// change returns the operation for a key, whose size is changeBytes plus that of the key.
 	change      func(key string) Op
 	changeBytes int
+	patches     bool
 	// groupKeys is the maximum size of a group. Commits lower it when the member refuses a group as too large.
 	groupKeys atomic.Int64
 
@@ -219,6 +221,10 @@ func (b *bulkChange) commit(ctx context.Context, keys []string) (changed uint64,
 			matches = Compare{message: &trivetpb.Compare{Key: []byte(key), Where: conditions}}
 		}
 		txn.Then(OpTxn(b.c.Txn().If(matches).Then(b.change(key))))
+	}
+	if b.patches {
+		// This never runs, but needs feature level 14. Below it, a patch would replace a value that is not an object.
+		txn.Else(OpRequire(keys[0]))
 	}
 	result, err := txn.Commit(ctx)
 	if len(keys) > 1 && errors.Is(err, ErrTooLarge) && !errors.Is(err, ErrUnknown) {

@@ -134,6 +134,14 @@
     - {patch_all: [$id/, *post], fails: {code: not_a_document, message: !match '^[^\[]*$id/a": the key.s value is not a JSON object'}}
     - {list: [$id/], returns: [{value: 7}, {value: [1]}]}
 
+- rule: a bulk patch is refused at a feature level whose patches would replace such a value
+  member: [--hold-level=13]
+  steps:
+    - {put: [$id/a, 7]}
+    - {patch_all: [$id/, *post], fails: upgrading}
+    - {get: [$id/a], returns: {value: 7}}
+    - {delete_all: [$id/], returns: 1}
+
 - rule: the error of a bulk call names the key that a unique index rejects
   steps:
     - {create_index: [$id], with: {prefix: $id/, unique: true, fields: [{field: /carrier, type: text}]}}

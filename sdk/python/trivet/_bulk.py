@@ -58,7 +58,7 @@ class Bulk:
         self._api, self._prefix, self._timeout = api, prefix, timeout
         # These are the same for every key, so they are encoded once, without their opening braces.
         self._check = b'"where":%b}' % self._where.encode() if self._where else encode(_EXISTS)[1:]
-        self._write = encode(write)[1:]
+        self._write, self._patches = encode(write)[1:], write["op"] == "patch"
         self._final = range_of("")  # the key that was last at the start, so that new keys cannot prolong the call
         self._after: str | None = None
         self._more = True  # the listing has not reached `_final`
@@ -116,7 +116,9 @@ class Bulk:
     async def _commit(self, keys: list[str]) -> None:
         template = b'{"op":"txn","if":[{%b,%b],"then":[{%b,%b]}'
         nested = [template % (key, self._check, key, self._write) for key in map(_encode_key, keys)]
-        body = b'{"then":[%b]}' % b",".join(nested)
+        # This never runs, but needs feature level 14. Below it, a patch would replace a value that is not an object.
+        otherwise = b'{"op":"require",%b}' % _encode_key(keys[0]) if self._patches else b""
+        body = b'{"then":[%b],"else":[%b]}' % (b",".join(nested), otherwise)
         try:
             headers = {"content-type": "application/json"}
             result = await self._api.json("POST", "/v1/txn", None, body, headers=headers, timeout=self._timeout)

@@ -115,7 +115,9 @@ class BulkChange {
   /** @type {(keys: Key[]) => Promise<void>} */
   async #commit(keys) {
     if (this.#errors.length > 0) return;
-    const body = { then: keys.map((key) => this.#operation(key)) };
+    // This never runs, but needs feature level 14. Below it, a patch would replace a value that is not an object.
+    const otherwise = this.change.op === 'patch' ? [{ op: 'require', ...keys[0] }] : [];
+    const body = { then: keys.map((key) => this.#operation(key)), else: otherwise };
     try {
       /** @type {t.TxnResult} */
       const { results } = await this.api.operate('POST', '/v1/txn', { ...this.limits, op: 'txn', body });
