@@ -208,6 +208,16 @@ class TransactionTest(unittest.TestCase):
         asyncio.run(transact())
         self.assertEqual(self.values(), [11, None, 1])
 
+    def test_a_put_does_not_move_ahead_of_a_touch_of_its_key(self):
+        def body(tx):
+            tx.put(self.name, 1, ttl=3600)
+            tx.ops.append({"op": "touch", "key": self.name, "ttl": "60s"})
+            tx.put(self.name, 2, ttl=3600)
+
+        with self.assertRaises(TrivetError) as raised:
+            self.client.transaction(body)
+        self.assertEqual(raised.exception.code, "duplicate_key")
+
     def test_the_writes_keep_their_order_if_operations_are_removed_from_ops(self):
         def body(tx):
             tx.ops += [dropped, one, dropped]
@@ -222,6 +232,15 @@ class TransactionTest(unittest.TestCase):
         self.client.transaction(body)
         received = self.client.request("POST", f"/v1/queues/{self.name}/receive?values=json", body={"limit": 10})
         self.assertEqual([job["json"] for job in received["jobs"]], [1, 2, 3, 4, 5, 4])
+
+    def test_a_write_stays_after_earlier_operations_if_one_is_prepended_to_ops(self):
+        def body(tx):
+            tx.ops.append({"op": "put", "key": self.name, "json": "old"})
+            tx.put(self.name, "new")
+            tx.ops.insert(0, {"op": "delete", "key": f"{self.name}/other"})
+
+        self.client.transaction(body)
+        self.assertEqual(self.client.get(self.name).value, "new")
 
     def test_a_timeout_cancels_only_the_function_and_a_cancellation_is_no_timeout(self):
         async def hang(_):

@@ -52,6 +52,19 @@ def _copy(value: Any) -> Any:
     return [_copy(each) for each in value] if isinstance(value, list) else value
 
 
+def _end_of(earlier: Sequence[object], ops: Sequence[object]) -> int:
+    """Returns the index in `ops` after the last of the `earlier` ones.
+
+    The function may have added, moved or removed operations since, and one may occur more than once.
+    """
+    left, end = [*earlier], 0
+    for i, op in enumerate(ops):
+        if op in left:
+            left.remove(op)
+            end = i + 1
+    return end
+
+
 class TxState:
     def __init__(self, api: Api, turn: ReadTurn, limit: TxLimit) -> None:
         self.api, self.encoder, self.limit = api, Encoder(document=True), limit
@@ -271,7 +284,7 @@ class TxState:
         It reports whether it has done so. It must not move ahead of one of the `ops` that uses the key.
         """
         earlier = self._writes[at]
-        if not (_is_unconditional(earlier) and _is_unconditional(op)) or self.in_ops(key, also=("require",)):
+        if not (_is_unconditional(earlier) and _is_unconditional(op)) or self.in_ops(key, also=("require", "touch")):
             return False
         if earlier["op"] == "put" and op.pop("keep_lease", None):  # the TTL to keep is that of the earlier put
             op |= {name: earlier[name] for name in _TTL_FIELDS if name in earlier}
@@ -283,9 +296,7 @@ class TxState:
         merged: list[object] = [*operations(self.ops)]
         at = 0
         for i, (op, preceding) in enumerate(zip(self._writes, self._preceding, strict=True)):
-            # The function may have removed some of the `ops` since, which has moved the others to lower indexes.
-            while at < len(self.ops) and self.ops[at] in preceding[at:]:
-                at += 1
+            at = max(at, _end_of(preceding, self.ops))
             merged.insert(i + at, op)
         return merged
 
