@@ -25,6 +25,7 @@ from trivet._attempt import Call
 from trivet._batch import Batch, Entry
 from trivet._gate import SLOTS, Gate, Ticket
 from trivet._runtime import THREADS
+from trivet._worker import Worker
 from trivet.testing import start_server
 
 Reply = tuple[int, dict[str, str], bytes]
@@ -353,13 +354,26 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
             return None if fault == 1 else (200, {}, b"not from a member") if fault == 2 else reply
 
         def handle(job: Any) -> None:
+            if not tasks:
+                polled.wait()  # while the poll that started a thread lasts, its acknowledgment goes alone
             seen.append((job.value, job.attempt))
             if len(seen) >= 25:
                 stop.set()
 
+        async def poll(worker: Worker, original: Any = Worker._poll) -> bool:
+            try:
+                return await original(worker)
+            finally:
+                polled.set()
+
+        polled = threading.Event()
+        patch = mock.patch.object(Worker, "_poll", poll)
+        patch.start()
+        self.addCleanup(patch.stop)
         for tasks in (False, True):
             for options in ({}, {"concurrency": 4}, {"ordered": True}):
                 r, queue, stop, kinds, seen = random.Random(7), str(uuid.uuid4()), threading.Event(), set(), []
+                polled.clear()
                 for i in range(30):
                     self.direct.enqueue(queue, i)
                 if tasks:
