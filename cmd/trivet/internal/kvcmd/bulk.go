@@ -2,6 +2,7 @@ package kvcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -70,6 +71,9 @@ func (b *bulkFlags) run(cmd *cobra.Command, f *connect.Flags, call bulkCall) err
 	if b.dryRun {
 		return b.count(ctx, cmd, f, c, where)
 	}
+	if err := b.printRevisionBefore(ctx, cmd, c); err != nil {
+		return err
+	}
 	var total uint64
 	progress := cli.NewProgress(cmd.ErrOrStderr(), "")
 	defer progress.End()
@@ -88,6 +92,17 @@ func (b *bulkFlags) run(cmd *cobra.Command, f *connect.Flags, call bulkCall) err
 	}
 	progress.End()
 	return cli.AfterWrite(printChanged(cmd, f, b.done, total, c.Revision()))
+}
+
+// printRevisionBefore prints the revision to restore after a mistake. Members log it only for range deletions.
+func (b *bulkFlags) printRevisionBefore(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
+	switch _, err := c.Count(ctx, client.Prefix(b.prefixes[0])); {
+	case err == nil:
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the revision before this %s is %d\n", b.verb, c.Revision())
+	case !errors.Is(err, client.ErrPermissionDenied): // the change needs the same permission, and reports a lack of it
+		return err
+	}
+	return nil
 }
 
 func (b *bulkFlags) count(ctx context.Context, cmd *cobra.Command, f *connect.Flags, c *client.Client, where client.Conditions) (err error) {
