@@ -3,7 +3,7 @@ module trivet/uitest
 go 1.27.0
 
 require (
-	github.com/chromedp/chromedp v0.25.2
+	github.com/chromedp/chromedp v0.25.3
 	github.com/stretchr/testify v1.12.1
 	trivet v0.0.0
 )
