@@ -1,8 +1,12 @@
 """A forked child leaves its parent's locks and jobs alone. These tests need the member of test_client.py."""
 
+import importlib.util
 import subprocess
 import sys
 import unittest
+
+TASKS_SURVIVE = sys.version_info < (3, 12)  # in later versions, asyncio runs no task in a forked child
+needs_gevent = unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
 
 PRELUDE = """
 import asyncio, contextlib, os, sys, threading, uuid
@@ -39,7 +43,7 @@ async def main():
         print(client.add(name, guard=lock).value)
 asyncio.run(main())
 """
-        for program in (blocking, in_task):
+        for program in (blocking, in_task) if TASKS_SURVIVE else (blocking,):
             self.assertEqual(self.output(program), ["child 7", "1"])
 
     def test_a_child_that_leaves_the_block_does_not_release_a_lock_of_the_cache(self):
@@ -60,6 +64,7 @@ print(lock.locked())
 """
         self.assertEqual(self.output(program), ["child 7", "True", "child 7", "True", "False"])
 
+    @needs_gevent
     def test_a_child_stops_the_renewals_that_it_inherits(self):
         program = """
 with client.lock(name, ttl=3) as lock:
@@ -67,6 +72,7 @@ with client.lock(name, ttl=3) as lock:
 """
         self.assertEqual(self.output(program, "from gevent import monkey; monkey.patch_all()"), ["child 1"])
 
+    @needs_gevent
     def test_a_child_of_a_handler_neither_acknowledges_nor_releases_the_job(self):
         program = """
 def handle(job):
@@ -77,7 +83,8 @@ client.enqueue(name, 1)
 %s
 """
         in_task = "asyncio.run(AsyncClient().work(name, handle, stop=stop))"
-        self.assertEqual(self.output(program % ("sys.exit", in_task)), ["child 7", "in_flight"])
+        if TASKS_SURVIVE:
+            self.assertEqual(self.output(program % ("sys.exit", in_task)), ["child 7", "in_flight"])
         for end in ("sys.exit", "str"):  # the child exits or returns; a thread cannot set the exit status
             greenlets = program % (end, "client.work(name, handle, stop=stop)")
             output = self.output(greenlets, "from gevent import monkey; monkey.patch_all()")

@@ -16,7 +16,7 @@ from trivet import Client, TrivetError
 from trivet._attempt import Call
 from trivet._endpoint import Endpoint
 from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
-from trivet._http import H11Response, HttptoolsResponse
+from trivet._http import H11Response, new_response
 from trivet._outcome import Outcome
 from trivet._renewal import keep_alive
 from trivet._router import _Readiness
@@ -36,7 +36,7 @@ class ParserTest(unittest.TestCase):
             ("GET", b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nab", b"ab", False),
             ("GET", b"HTTP/1.0 200 OK\r\n\r\nab", b"ab", False),
         ]
-        for kind, (method, text, content, reusable) in itertools.product((HttptoolsResponse, H11Response), cases):
+        for kind, (method, text, content, reusable) in itertools.product({new_response, H11Response}, cases):
             for cut in range(1, len(text)):
                 whole, truncated = kind(method), kind(method)
                 for data in (text[:cut], text[cut:], b""):
@@ -48,7 +48,7 @@ class ParserTest(unittest.TestCase):
                     self.assertRaises(ConnectionError, truncated.feed, b"")
 
     def test_both_parsers_put_header_names_in_lower_case(self) -> None:
-        for kind in (HttptoolsResponse, H11Response):
+        for kind in {new_response, H11Response}:
             response = kind("GET")
             response.feed(b"HTTP/1.1 200 OK\r\nTrivet-Node: N1\r\nCONTENT-length: 0\r\n\r\n")
             self.assertEqual(response.headers, {b"trivet-node": b"N1", b"content-length": b"0"})
