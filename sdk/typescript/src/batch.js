@@ -19,7 +19,7 @@ import { now, tick } from './time.js';
 import { isTransient, outcomeOf, timedOut } from './transport.js';
 
 /** The results of a batch arrive together, so a read whose result is larger than this goes on alone. */
-const resultBytes = String(64 * 1024);
+export const resultBytes = 64 * 1024;
 
 /**
  * Independent calls that share a request. A call leaves as soon as it has its result, is aborted or times out, and
@@ -98,7 +98,7 @@ export class Batch {
       headers: {
         'content-type': 'application/json',
         ...(traceparent && { traceparent }),
-        ...(!sessions && this.size > 1 && { 'trivet-result-bytes': resultBytes }),
+        ...(!sessions && this.size > 1 && { 'trivet-result-bytes': String(resultBytes) }),
       },
       deadline: this.deadline,
       maxStaleness: this.maxStaleness,

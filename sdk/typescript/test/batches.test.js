@@ -266,6 +266,17 @@ test('batches shrink for large values and a slow cluster, and grow again', async
   }
 });
 
+test('reads stop sharing batches while their results are too large for one', async (t) => {
+  let batches = 0;
+  const client = await proxied(t, (_, forward) => (batches++, forward()), { timeout: 600_000 });
+  const burst = () => Promise.all(Array.from({ length: 4 }, () => client.get('too large')));
+  await direct.put('too large', 'x'.repeat(100_000));
+  await client.get('too large');
+  batches = 0;
+  await burst();
+  assert.equal(batches, 0);
+});
+
 test('after a stall, the queue serves its oldest calls although busy callers keep it full', async (t) => {
   let time = 0;
   t.mock.method(performance, 'now', () => time);
