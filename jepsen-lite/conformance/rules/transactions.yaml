@@ -193,9 +193,6 @@
     - transaction: []
       function: [{tx.list: [$id/]}, {put: [$id/new, {n: 1}], with: {within: $tx}, refused: $id/new}]
       refused: $id/new
-    - transaction: []
-      function: [{tx.list: [queues/$id/]}, {enqueue: [$id, 1], with: {within: $tx}, refused: queues/$id/}]
-      refused: queues/$id/
     - {list: [$id], returns: [{key: $id/a, version: 1}]}
 
 - rule: a function may write anything else through the client

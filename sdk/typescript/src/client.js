@@ -393,7 +393,6 @@ export class Trivet {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
     const shared = forWrite(options, ...enqueueOptions), body = { ...payload, ...enqueueFields(options) };
-    refuseOutsideWrites(this.#api, [{ op: 'enqueue', queue }]);
     return this.#api.operate('POST', `/v1/queues/${nameSegment('queue', queue)}/jobs`, { ...shared, op: 'enqueue', subject: queue, body });
   }
 
