@@ -353,6 +353,11 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
         batches, client = list[object](), self.client(on_batch)
         self.direct.put("too large", "x" * 100_000)
         await client.get("too large")
+        await asyncio.gather(client.get("missing"), client.get("missing"))
+        self.assertTrue(batches, "one large result does not end the batching")
+        for _ in range(2):
+            await client.get("too large")
+        batches.clear()
         await asyncio.gather(*(client.get("too large") for _ in range(4)))
         self.assertEqual(batches, [])
 

@@ -46,11 +46,11 @@ class Batcher:
         size = sum(map(len, response.chunks)) if response else 0
         took = monotonic() - sent
         slow = took > LONGEST_BATCH or took > (deadline - sent) / 3
-        # A batch would refuse results above RESULT_BYTES, and each of its calls would be sent again.
-        by_size = 1 if size > RESULT_BYTES * calls else RESPONSE_BYTES * calls // (size + 1)
-        fitting = min(calls // 2, self._limit) if slow else by_size
+        fitting = min(calls // 2, self._limit) if slow else RESPONSE_BYTES * calls // (size + 1)
         if fitting < MAX_CALLS or self._limit < MAX_CALLS:
-            self._limit = max(min(fitting, self._limit + 1), 1)
+            # A batch would refuse results above RESULT_BYTES, so a series of them ends the batching.
+            step = -1 if size > RESULT_BYTES * calls else 1
+            self._limit = max(min(fitting, self._limit + step), 1)
 
     def gathers(self, gate: Gate) -> bool:
         """Reports whether a call may find others.

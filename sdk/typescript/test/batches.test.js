@@ -272,6 +272,9 @@ test('reads stop sharing batches while their results are too large for one', asy
   const burst = () => Promise.all(Array.from({ length: 4 }, () => client.get('too large')));
   await direct.put('too large', 'x'.repeat(100_000));
   await client.get('too large');
+  await Promise.all([client.get('missing'), client.get('missing')]);
+  assert.notEqual(batches, 0, 'one large result does not end the batching');
+  for (let i = 0; i < 2; i++) await client.get('too large');
   batches = 0;
   await burst();
   assert.equal(batches, 0);
