@@ -216,10 +216,14 @@ func (op *Op) setsValue() bool { return op.kind == opPut || op.kind == opDelete 
 // overwrites reports whether the operation is a put or a delete, but not an insert.
 func (op *Op) overwrites() bool { return op.setsValue() && op.condition.kind == noCondition }
 
-// names reports whether the operation, or one that is nested in it, is on the given key.
+// names reports whether the operation, or one that is nested in it, is on the given key or reads a range with it.
 func (op *Op) names(key string) bool {
-	if op.kind == opTxn {
+	switch op.kind {
+	case opTxn:
 		return slices.ContainsFunc(slices.Concat(op.txn.then, op.txn.elseOps), func(op Op) bool { return op.names(key) })
+	case opRange, opCount:
+		start, end := op.keys.bounds()
+		return key >= start && (end == "" || key < end)
 	}
 	return op.key == key
 }

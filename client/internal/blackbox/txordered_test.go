@@ -2,6 +2,7 @@ package blackbox
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -79,5 +80,21 @@ func TestFailedInsertHasAKnownOutcomeAfterALostResponse(t *testing.T) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.Times(1))
 		_, err := c.Txn().Then(client.OpInsert("taken", nil)).Commit(t.Context())
 		requireError(t, err, client.NotApplied, client.ErrKeyExists)
+	})
+}
+
+func TestARangeOfATxDoesNotSeeALaterWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := trivettest.Start(t, trivettest.InMemory()).Client()
+		between := func(read client.Op) error {
+			_, err := c.Update(t.Context(), func(tx *client.Tx) error {
+				return tx.Do(client.OpPut("a/k", []byte("1")), read, client.OpPut("a/k", []byte("2")))
+			})
+			return err
+		}
+		for _, read := range []client.Op{client.OpRange(client.Prefix("a/")), client.OpCount(client.Between("a", "b"))} {
+			require.Equal(t, "duplicate_key", requireError(t, between(read), client.NotApplied, client.ErrBadRequest).Code)
+		}
+		require.NoError(t, between(client.OpRange(client.Prefix("b/"))))
 	})
 }
