@@ -345,21 +345,21 @@ class BatchTest(unittest.IsolatedAsyncioTestCase):
                 await burst(key)
             self.assertLessEqual(await burst(f"{key}/next"), 16, key)
 
+    @mock.patch("trivet._batcher.monotonic", lambda: 0.0)  # a slow request would also shrink the batches
     async def test_reads_stop_sharing_batches_while_their_results_are_too_large_for_one(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply:
-            batches.append(batch)
+            batched.add(batch["ops"][0]["key"])
             return forward()
 
-        batches, client = list[object](), self.client(on_batch)
+        batched, client = set[str](), self.client(on_batch)
         self.direct.put("too large", "x" * 100_000)
         await client.get("too large")
         await asyncio.gather(client.get("missing"), client.get("missing"))
-        self.assertTrue(batches, "one large result does not end the batching")
+        self.assertIn("missing", batched, "one large result does not end the batching")
         for _ in range(2):
             await client.get("too large")
-        batches.clear()
         await asyncio.gather(*(client.get("too large") for _ in range(4)))
-        self.assertEqual(batches, [])
+        self.assertNotIn("too large", batched)
 
     async def test_no_failure_of_the_batch_that_acknowledges_and_receives_costs_a_job_or_an_attempt(self) -> None:
         def on_batch(batch: dict[str, Any], forward: Forward) -> Reply | None:

@@ -267,17 +267,18 @@ test('batches shrink for large values and a slow cluster, and grow again', async
 });
 
 test('reads stop sharing batches while their results are too large for one', async (t) => {
-  let batches = 0;
-  const client = await proxied(t, (_, forward) => (batches++, forward()), { timeout: 600_000 });
+  const time = performance.now();
+  t.mock.method(performance, 'now', () => time); // a slow request would also shrink the batches
+  const batched = new Set();
+  const client = await proxied(t, ({ ops }, forward) => (batched.add(ops[0].key), forward()), { timeout: 600_000 });
   const burst = () => Promise.all(Array.from({ length: 4 }, () => client.get('too large')));
   await direct.put('too large', 'x'.repeat(100_000));
   await client.get('too large');
   await Promise.all([client.get('missing'), client.get('missing')]);
-  assert.notEqual(batches, 0, 'one large result does not end the batching');
+  assert.ok(batched.has('missing'), 'one large result does not end the batching');
   for (let i = 0; i < 2; i++) await client.get('too large');
-  batches = 0;
   await burst();
-  assert.equal(batches, 0);
+  assert.ok(!batched.has('too large'));
 });
 
 test('after a stall, the queue serves its oldest calls although busy callers keep it full', async (t) => {
